@@ -23,7 +23,7 @@ static struct span without_last_slashes(const char *text, size_t len_min)
     return span;
 }
 
-/* Clients and servers disagree on "", "." and "..". */
+/* Whether no part of the path is "", "." or "..", on which clients and servers disagree. */
 static bool has_plain_parts(struct span path)
 {
     const char *text = (const char *)path.ptr;
@@ -42,7 +42,8 @@ static size_t scheme_len(const char *text)
     return strncmp(text, "https://", 8) == 0 ? 8 : strncmp(text, "http://", 7) == 0 ? 7 : 0;
 }
 
-/* Empty: it isn't HOST or HOST:PORT. An IPv6 address loses its brackets. */
+/* Returns the host without its port, and an IPv6 address without its brackets. The result is empty
+ * if the text isn't HOST or HOST:PORT. */
 static struct span without_port(struct span host)
 {
     const bool has_brackets = host.len > 0 && host.ptr[0] == '[';
@@ -69,8 +70,8 @@ static int parse_address(struct span host, uint8_t ret_bytes[static sizeof(struc
     return inet_pton(family, text, ret_bytes) == 1 ? family : AF_UNSPEC;
 }
 
-/* Loopback or link-local. In IPv6, the agents of AWS use a private prefix in place of the latter.
- */
+/* Whether the host is a loopback or link-local address. In IPv6, the agents of AWS use a private
+ * prefix in place of a link-local one. */
 static bool is_local(struct span host)
 {
     static const uint8_t agents[] = {0xfd, 0x00, 0x0e, 0xc2};

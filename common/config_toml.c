@@ -34,7 +34,7 @@ static struct span first_statement(struct span text)
     return text;
 }
 
-/* [table], [[table]], or key = */
+/* Whether the statement begins as [table], [[table]] or `key =` does. */
 static bool is_toml(struct span statement)
 {
     const bool is_table = statement.len > 0 && statement.ptr[0] == '[';

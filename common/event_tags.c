@@ -54,7 +54,7 @@ bool event_tags_have(struct span tags, struct span tag)
     return false;
 }
 
-/* NULL: it is valid. */
+/* Returns what is wrong with the tag, or NULL if it is valid. */
 static const char *flaw_of(struct span tag)
 {
     _Static_assert(TAG_LEN_MAX == 255, "the message names the limit");

@@ -58,7 +58,7 @@ bool json_text_unescape(struct span text, struct buf *out)
     return is_valid;
 }
 
-/* Returns the length of the escape that the text begins with; 0: it is invalid. */
+/* Decodes the escape that the text begins with. Returns its length, or 0 if it is invalid. */
 static size_t put_escaped(struct span rest, struct buf *out)
 {
     static const char names[] = "\"\\/bfnrt", meant[] = "\"\\/\b\f\n\r\t";
@@ -78,7 +78,7 @@ static size_t put_escaped(struct span rest, struct buf *out)
     return UNIT_LEN;
 }
 
-/* UINT32_MAX: no \uXXXX stands there. */
+/* Returns the UTF-16 unit of the \uXXXX at this offset, or UINT32_MAX if there is none. */
 static uint32_t unit_at(struct span text, size_t at)
 {
     uint64_t unit;

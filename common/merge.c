@@ -45,7 +45,7 @@ static bool is_before(struct merge_entry a, struct merge_entry b)
     return a.key != b.key ? a.key < b.key : a.source < b.source;
 }
 
-/* The entry replaces the first one. */
+/* Puts the entry in place of the first one, and moves it down until the heap is in order. */
 static void sift_down(struct merge *merge, struct merge_entry entry)
 {
     struct merge_entry *heap = BUF_ITEMS(struct merge_entry, &merge->heap);

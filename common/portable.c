@@ -1,5 +1,6 @@
-/* Keeps a static program from loading the machine's modules, which are made for another C library,
- * and finds the machine's CA certificates. */
+/* Runs before main in the statically linked programs of the release's tarball. It keeps them from
+ * loading the machine's modules for name lookups and OpenSSL, which are made for another C library.
+ * It also points SSL_CERT_FILE at the machine's CA certificates, unless that is set. */
 #include "common/portable.h"
 
 #include <nss.h>
@@ -13,7 +14,8 @@ static void find_certificates(void);
 
 __attribute__((constructor)) void portable_start(void)
 {
-    /* These are built into the C library. nsswitch.conf and openssl.cnf may name modules. */
+    /* These lookup services are built into the C library, whereas nsswitch.conf and openssl.cnf may
+     * name modules. */
     ASSERT(__nss_configure_lookup("hosts", "files dns") == 0);
     ASSERT(__nss_configure_lookup("passwd", "files") == 0);
     ASSERT(__nss_configure_lookup("services", "files") == 0);

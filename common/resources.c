@@ -16,7 +16,7 @@
 #include "common/assert.h"
 #include "common/bytes.h"
 
-/* Where a version of cgroups says how much memory a group may have, and has. */
+/* The files in which one version of cgroups gives a group's memory limit and usage. */
 struct cgroup_names {
     const char *controller, *limit, *usage;
     const char *throttle;      /* the limit above which the group is slowed down, or NULL */
@@ -80,7 +80,8 @@ bool resources_are_short(int error)
            error == EAGAIN;
 }
 
-/* Where the kernel is set to promise no more than it has, unused promises aren't available. */
+/* Returns the machine's memory. With strict overcommit (mode 2), memory that is committed but
+ * unused isn't available. */
 static struct memory machine_memory(void)
 {
     const uint64_t total = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
@@ -102,8 +103,9 @@ static bool names_memory(const char *line)
            strchr(":,", name[-1]) != NULL && strchr(":,", name[strlen("memory")]) != NULL;
 }
 
-/* The group and all above it. A container may see its own group as the mount's root. Only version 1
- * then tells the limit of the hidden groups, such as that of an ECS task. */
+/* Lowers the memory to the limits of the group and of all groups above it. A container may see its
+ * own group as the mount's root. Only version 1 then tells the limit of the hidden groups, such as
+ * that of an ECS task. */
 static void lower_by_groups(struct memory *memory, const char *mount,
                             const struct cgroup_names *names, char *group)
 {

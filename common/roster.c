@@ -3,7 +3,12 @@
  * Each node has one entry, whose version rises with each change. A merge keeps the later entry, by
  * a total order that also breaks ties between equal versions. Entries are marked as removed but
  * never dropped, and `is_even` never becomes false again. So nodes that have seen the same changes
- * have the same list in whatever order those came, which they check by roster_hash. */
+ * have the same list in whatever order those came, which they check by roster_hash.
+ *
+ * An entry is found by the node's index, and has its address, zone and the number of its data
+ * directory. A node is `preferred` if its zone should have the leaders. `is_even` asks for an even
+ * placement of replicas and leaders. The *birth* is the set of nodes that the cluster was
+ * bootstrapped with. */
 #include "common/roster.h"
 
 #include <stdlib.h>
@@ -171,7 +176,8 @@ bool roster_merge(struct roster *roster, const struct roster *other)
     return changed;
 }
 
-/* Two nodes may have made the same version. Then any order will do in which all nodes agree. */
+/* Whether `a` wins over `b`. Two nodes may have made the same version; then any order will do, as
+ * long as all nodes use the same. */
 static bool is_later(const struct roster_entry *a, const struct roster_entry *b)
 {
     if (a->version != b->version)

@@ -66,7 +66,8 @@
 #define LINKS_MAX           8u
 #define FILTER_LEN_MAX      128u
 
-/* linux/landlock.h, version 6. An older kernel takes it, too, if what it doesn't know is 0. */
+/* The ruleset's attributes, as in version 6 of linux/landlock.h. An older kernel accepts them too,
+ * if the fields that it doesn't know are 0. */
 struct ruleset {
     uint64_t fs, net, scoped;
 };
@@ -160,7 +161,8 @@ void sandbox_deny_io_uring(void)
 const char *sandbox_missing(void)
 {
     long version = landlock_version();
-    /* A filter at no address: who knows filters looks there. */
+    /* Probes with a filter at the address NULL: only a kernel that supports filters tries to read
+     * it, and fails with EFAULT. */
     bool seccomp = prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, NULL) != 0 && errno == EFAULT;
 #ifndef ARCH
     seccomp = false;
@@ -193,8 +195,8 @@ static struct sandbox begin(long version, bool internet, bool netlink)
     /* The C library reads these in every process. */
     allow(&sandbox, "/sys/devices/system/cpu", READ);
     allow(&sandbox, "/etc/localtime", READ);
-    /* A rule is about an inode, and /proc makes new ones when memory is short: not as long as
-     * somebody has this one open. */
+    /* A rule applies to an inode, and /proc makes new ones when memory is short. Keeping this one
+     * open for good prevents that. */
     if (sandbox.ruleset >= 0 && open("/proc/self", O_PATH | O_CLOEXEC) >= 0)
         allow(&sandbox, "/proc/self", READ);
     if (SANITIZED)
@@ -202,14 +204,15 @@ static struct sandbox begin(long version, bool internet, bool netlink)
     return sandbox;
 }
 
-/* Files of the user's, not of the system's. */
+/* Allows a path of the node's own, as opposed to the system's, and notes its owner. */
 static void allow_own(struct sandbox *sandbox, const char *path, uint64_t access)
 {
     note_owner(sandbox, path);
     allow(sandbox, path, access);
 }
 
-/* Also of a file that the supervisor opens: the process itself looks whether it has changed. */
+/* Notes whether another user owns the path, in which case root keeps CAP_DAC_OVERRIDE. Files that
+ * the supervisor opens count too, since the process itself checks whether they have changed. */
 static void note_owner(struct sandbox *sandbox, const char *path)
 {
     struct stat status;
@@ -253,7 +256,8 @@ static void allow_resolver(struct sandbox *sandbox)
         allow_target_of(sandbox, settings[i]);
 }
 
-/* The folder that a link leads to, since the file there is replaced, or still to be written. */
+/* Allows reading a symbolic link's target and the files in the target's folder, since the target
+ * may be replaced, or not exist yet. */
 static void allow_target_of(struct sandbox *sandbox, const char *link)
 {
     char path[PATH_MAX], target[PATH_MAX], folder[PATH_MAX];
@@ -295,7 +299,7 @@ static void allow_reports(struct sandbox *sandbox)
     }
 }
 
-/* --- The end of all other rights --- */
+/* --- Entering the sandbox --- */
 
 static void enter(struct sandbox *sandbox, const struct log *log)
 {
@@ -344,7 +348,7 @@ static void answer(struct filter *filter, uint32_t action)
     add(filter, BPF_RET | BPF_K, action, 0, 0);
 }
 
-/* If what was loaded is this value, the call gets this answer. */
+/* Adds a rule: if the loaded word equals `value`, the system call gets this action. */
 static void answer_if(struct filter *filter, long value, uint32_t action)
 {
     add(filter, BPF_JMP | BPF_JEQ | BPF_K, (uint32_t)value, 0, 1);
@@ -357,7 +361,8 @@ static bool install(struct filter *filter)
     return prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) == 0;
 }
 
-/* The call has the same number on all architectures. */
+/* Denies io_uring_setup. That call has the same number on all architectures, so the filter needn't
+ * check which one this is. */
 static void restrict_rings(void)
 {
     struct filter filter = {0};
@@ -367,7 +372,8 @@ static void restrict_rings(void)
     (void)install(&filter);
 }
 
-/* A list of what is allowed would break with the next C library. */
+/* Installs the seccomp filter. It lists what is denied, because a list of allowed calls would break
+ * with the next C library. */
 static bool restrict_calls(const struct sandbox *sandbox)
 {
     static const long denied[] = {

@@ -57,7 +57,7 @@ static void put(struct timers *timers, struct timer *timer, size_t place)
     timer->place = place;
 }
 
-/* Moves it up or down from its place, whatever the heap has there. */
+/* Moves the timer up or down from its `place`, whose present content is overwritten. */
 static void settle(struct timers *timers, struct timer *timer)
 {
     struct timer **heap = heap_of(timers);

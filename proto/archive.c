@@ -3,7 +3,12 @@
  *
  * A bucket's state is that of the live node with the highest term. An erasure counts as done on a
  * node only if its live replica says so, the node is known to have none, or it was removed and is
- * gone. A missing or unreadable note is an empty one. */
+ * gone. A missing or unreadable note is an empty one.
+ *
+ * To *ship* a bucket is to upload its log to the archive, which its leader's node does.
+ * `erased_idx` is the log entry up to which all erased content is gone. A *cut* is a position in
+ * the global order up to which the archive can be restored consistently. A *generation* is the
+ * archive's folder for a store since its creation or last restore. */
 #include "proto/archive.h"
 
 const char *archive_wait_text(uint64_t waits)
@@ -114,7 +119,8 @@ bool archive_is_on(const struct msg_cluster_reply *cluster)
     return false;
 }
 
-/* A former leader's note may be a second old. */
+/* Finds a bucket's state. The highest term wins, because a former leader's note may be a second
+ * old. */
 bool archive_find_bucket(const struct msg_cluster_reply *cluster, uint64_t bucket,
                          struct rec_shipped_bucket *ret_bucket)
 {
@@ -133,6 +139,8 @@ bool archive_find_bucket(const struct msg_cluster_reply *cluster, uint64_t bucke
     return is_found;
 }
 
+/* Finds the next live node after this one, in a ring by index, that offers a `sample`: the name of
+ * a recent object of its own, which this node reads to check that both use the same archive. */
 bool archive_find_peer(const struct msg_cluster_reply *cluster, struct rec_report_node *ret_peer)
 {
     struct rec_report_node node;
@@ -148,12 +156,13 @@ bool archive_find_peer(const struct msg_cluster_reply *cluster, struct rec_repor
     return nearest != 0;
 }
 
-/* A replica's word from before it became unreachable doesn't count: it may come back with older
- * files. */
+/* Returns up to which entry a node has erased a bucket's content: 0 if that is unknown, and
+ * UINT64_MAX if the node doesn't count. A replica's report from before it became unreachable is
+ * ignored, because it may come back with older files. */
 uint64_t erased_idx_on(const struct msg_cluster_reply *cluster, const struct rec_report_node *node,
                        uint64_t bucket)
 {
-    /* The operator has given it up, also where no other node can take its replicas yet. */
+    /* The operator has given this node up, even if no other node can take its replicas yet. */
     if (node->removed != 0 && !node->alive)
         return UINT64_MAX;
     if (node->holds_unknown != 0)

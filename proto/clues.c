@@ -6,7 +6,11 @@
  * stream's name that is as long as some clue. Only the sets that are found run their filters.
  *
  * So no wanted event is missed, and a wrong find costs only time. After one, a set switches to its
- * next kind of clue, which may be rarer. */
+ * next kind of clue, which may be rarer.
+ *
+ * A set has up to two filters, which an event must both pass. A filter's *items* are alternatives,
+ * each with tags that must all be present and with event types, which the code calls names. Events
+ * come in *batches*: a set that is found gets a bit for each event that it may want. */
 #include "proto/clues.h"
 
 #include <stdlib.h>
@@ -15,7 +19,7 @@
 #include "common/event_tags.h"
 #include "common/stream_name.h"
 
-/* FNV-1a, which gets a byte longer in one step. */
+/* The hash is FNV-1a, because it extends to a text that is one byte longer in a single step. */
 #define HASH_BASIS 0xcbf29ce484222325U
 #define HASH_PRIME 0x100000001b3U
 
@@ -163,6 +167,7 @@ struct clue_set *clues_take_found(struct clues *clues)
 
 /* --- the clues of a set --- */
 
+/* Returns a bit for each kind of clue that every event which passes the filter must have. */
 static uint32_t kinds_of(const struct filter *filter)
 {
     if (filter == NULL)
@@ -306,7 +311,8 @@ static void look_up_beginnings(struct clues *clues, enum clue_form form, struct 
     }
 }
 
-/* A set that wants an earlier event of the batch isn't compared again. */
+/* Makes the sets with this clue candidates for the event `i`. A set that wants an earlier event of
+ * the batch isn't compared again. */
 static void mark(struct clues *clues, uint64_t hash, uint64_t i)
 {
     for (const struct hash_entry *entry = hash_index_first(&clues->index, hash); entry != NULL;

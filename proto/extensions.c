@@ -2,7 +2,11 @@
  * of retention, or a deletion's outcomes. A list is a row of items, each a byte for its kind, a
  * varint length, and that many bytes. A valid list has either only kinds that are the event's
  * content or none of them, and a command's record comes first. Readers check an item before they
- * use it. */
+ * use it.
+ *
+ * Extensions are the fields that only some events have, and travel as the same bytes in requests,
+ * the log and replies. The kinds below EXTENSION_RETENTION are *content*, which readers get. The
+ * others are bookkeeping in the events of `$deletions`, the deletion log. */
 #include "proto/extensions.h"
 
 #include "common/limits.h"
@@ -123,7 +127,7 @@ static bool take(struct span *list, unsigned *ret_kind, struct span *ret_bytes)
     return !at.bad;
 }
 
-/* Times stay below 2^63 nanoseconds. */
+/* Checks one item. Times must stay below 2^63 nanoseconds. */
 static bool is_valid(unsigned kind, struct span bytes)
 {
     if (kind == EXTENSION_SCHEDULE)

@@ -5,7 +5,12 @@
  *
  * Filters are read once from the list that travels; events are compared with views into it. A
  * stream's name is matched against all patterns at once, by a binary search among their prefixes.
- * Likewise, each tag of an event is searched for once among the tags of all items. */
+ * Likewise, each tag of an event is searched for once among the tags of all items.
+ *
+ * The list consists of filter_word records. A pattern's *prefix* is its literal text before the
+ * first wildcard. Each sorted prefix has in `shorter` the index of the nearest earlier one that it
+ * begins with, or -1. The code calls event types *names*. The deletion log is the stream
+ * `$deletions`. */
 #include "proto/filter.h"
 
 #include <stdlib.h>
@@ -98,7 +103,7 @@ static enum err count_words(struct span list, struct filter *counts)
     return is_item_empty ? ERR_INVALID : ERR_OK;
 }
 
-/* False: it is invalid, or one too many. */
+/* Counts a word. Returns false if it is invalid, or one too many. */
 static bool count_word(const struct rec_filter_word *word, struct filter *counts)
 {
     const size_t len = word->text.len;
@@ -125,7 +130,7 @@ static bool count_word(const struct rec_filter_word *word, struct filter *counts
     }
 }
 
-/* A filter without words, whose arrays have room for these counts. */
+/* Initialises an empty filter, whose arrays share its allocation and have room for these counts. */
 static void lay_out(struct filter *filter, const struct filter *counts, struct span list)
 {
     *filter = (struct filter){0};
@@ -227,8 +232,9 @@ bool filter_fits(const struct filter *filter, const struct filter_event *event)
            (!filter->has_key || has_key(filter, event));
 }
 
-/* A user's key patterns serve as filters, so a pattern must open no more here than it does there.
- * Beside names, not even `*` asks for the deletion log. */
+/* Whether the event is a record of the deletion log that the filter hasn't asked for. A user's
+ * permitted patterns serve as filters, so a pattern must match no more here than it does as a
+ * permission. In a filter with event types, not even `*` asks for the deletion log. */
 static bool hides_deletion(const struct filter *filter, struct span stream, struct span name)
 {
     if (!span_equal(stream, span_str(DELETIONS_STREAM)))
@@ -246,7 +252,7 @@ static bool hides_deletion(const struct filter *filter, struct span stream, stru
            span_equal(name, span_str(DELETION_NAME_TRIMMED));
 }
 
-/* No names stand for all. */
+/* Whether the name is in the list. An empty list stands for all names. */
 static bool is_among(const struct span *names, uint32_t count, struct span name)
 {
     for (uint32_t i = 0; i < count; i++)
@@ -301,7 +307,8 @@ static bool matches_an_item(const struct filter *filter, const struct filter_eve
     return false;
 }
 
-/* Marks it in all items that have it. No entry is marked twice, however often the event has it. */
+/* Marks the tag as present in all items that have it. No entry is marked twice, however often the
+ * event has the tag. */
 static void mark_tag(const struct filter *filter, struct span tag, struct tag_set *present)
 {
     const struct span *const *sorted = filter->sorted_tags;
@@ -327,6 +334,7 @@ static bool has_key(const struct filter *filter, const struct filter_event *even
     return uuid_equal(&key, &filter->key);
 }
 
+/* Estimates the work of testing this event, roughly in nanoseconds. */
 uint64_t filter_cost(const struct filter *filter, const struct filter_event *event)
 {
     const uint64_t plain =

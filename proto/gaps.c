@@ -6,7 +6,11 @@
  * gap, whereas any scan extends one. Forgetting is always safe, so the filters that were used
  * longest ago go when GAPS_BYTES_MAX is exceeded.
  *
- * Each filter has its gaps in one array, by partition and number. Gaps never touch each other. */
+ * Each filter has its gaps in one array, by partition and number. Gaps never touch each other.
+ *
+ * A gap covers [from, to), in a partition's sequences or, with GAP_OF_ORDER as its partition, in
+ * positions. Filters with open gaps are kept in `clues`, an index that finds those which want a new
+ * event without running them all. */
 #include "proto/gaps.h"
 
 #include <stdlib.h>
@@ -60,7 +64,7 @@ static struct gap *list_of(const struct filter_gaps *known)
     return BUF_ITEMS(struct gap, &known->list);
 }
 
-/* The filter has a gap at this index, and it is one of the partition's. */
+/* Whether the filter has a gap at this index, and that gap is in this partition. */
 static bool is_of(const struct filter_gaps *known, size_t at, uint32_t partition)
 {
     return at < BUF_COUNT(struct gap, &known->list) && list_of(known)[at].partition == partition;
@@ -155,7 +159,7 @@ void gaps_close_all(struct gaps *gaps, uint64_t (*end_of)(void *ctx, uint32_t pa
 
 /* --- filters --- */
 
-/* NULL: it isn't known. */
+/* Returns the reader's gaps and marks them as just used, or NULL if there are none. */
 static struct filter_gaps *use(struct gaps *gaps, const struct gap_reader *reader)
 {
     if (gaps->bytes == 0)
@@ -176,7 +180,8 @@ static struct filter_gaps *use(struct gaps *gaps, const struct gap_reader *reade
     return NULL;
 }
 
-/* NULL: its gaps wouldn't last. */
+/* Starts an empty list of gaps for the reader. Returns NULL if it may want erased events, because a
+ * later erasure could put one into a gap. */
 static struct filter_gaps *remember(struct gaps *gaps, const struct gap_reader *reader)
 {
     if (may_want_erased(reader->filters[0]) || may_want_erased(reader->filters[1]))
@@ -197,7 +202,8 @@ static struct filter_gaps *remember(struct gaps *gaps, const struct gap_reader *
     return known;
 }
 
-/* An erasure takes an event's tags, and changes its type. */
+/* Whether the filter names the type of erased events. An erasure takes an event's tags, and changes
+ * its type to that one. */
 static bool may_want_erased(const struct filter *filter)
 {
     struct rec_filter_word word;
@@ -232,7 +238,8 @@ static void update_index(struct gaps *gaps, struct filter_gaps *known)
 
 /* --- the gaps of one filter --- */
 
-/* The partition's first gap that ends at or behind the number, or where that would be. */
+/* Returns the index of the partition's first gap that ends at or after the number, or where that
+ * gap would be. */
 static size_t seek(const struct filter_gaps *known, uint32_t partition, uint64_t number)
 {
     size_t low = 0;

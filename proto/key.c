@@ -44,7 +44,7 @@ struct key key_parse(struct span text, uint32_t partition_count)
     return key;
 }
 
-/* False, too, where nothing follows the prefix. */
+/* Returns false if the text lacks the prefix, or has nothing after it. */
 static bool take_prefix(struct span text, const char *prefix, struct span *ret_rest)
 {
     size_t len = strlen(prefix);

@@ -4,7 +4,14 @@
  * before. The *lineage* lists a store's histories, oldest first. A checkpoint is a position and the
  * history that stored it. It is valid up to the lowest `shared` of all later histories, and not at
  * all if it is of another store. A *bare* checkpoint has no history, and is cut only if it lies in
- * a range that a restore has dropped. */
+ * a range that a restore has dropped.
+ *
+ * A history's record has `shared`, the position up to which it agrees with the history before it,
+ * and `parent`, the generation (id) of its backup. The restore has dropped the positions in
+ * (restored, bound]. An id is a time in seconds with random bits. A store's first history is begun
+ * only by its first read with a checkpoint, so an earlier backup lacks it. In place of the time,
+ * that id has a *fingerprint* of the store, by which a restore of such a backup still recognises
+ * it. */
 #include "proto/lineage.h"
 
 #include "common/generation.h"
@@ -21,8 +28,9 @@ static bool has_history(struct span lineage, uint64_t id);
 static bool began_after_backup(struct span lineage, uint64_t id);
 static uint64_t shared_with(const struct rec_history *history, uint64_t before);
 
-/* A store that began as a single node has a random cluster id, but may not have begun the log yet.
- * A cluster's id is only a hash of its name. */
+/* Makes the id of a first history, or returns 0 if nothing identifies the store. A store that began
+ * as a single node has a random cluster id, but may not have begun the log yet. A cluster's id is
+ * only a hash of its name, so the log's bootstrap id, `birth`, is used instead. */
 uint64_t lineage_first_id(const struct uuid *cluster_id, uint64_t birth, uint32_t random)
 {
     const bool is_random = cluster_id->bytes[6] >> 4 == UUID_VERSION_RANDOM;
@@ -105,8 +113,9 @@ static bool began_after_backup(struct span lineage, uint64_t id)
     return time_s + POSITIONS_AHEAD_S >= first.shared / POSITIONS_PER_S;
 }
 
-/* If its backup is of a later restore than the history before it, a truncated log has lost the
- * record of that restore. Nobody knows then what that one has dropped. */
+/* Returns up to which position a history agrees with the one `before` it in the list. If its backup
+ * is of a later restore than that one, a truncated log has lost the record of that restore. Nobody
+ * knows then what it has dropped, so the result is 0. */
 static uint64_t shared_with(const struct rec_history *history, uint64_t before)
 {
     const bool has_gap =

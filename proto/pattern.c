@@ -32,7 +32,7 @@ void pattern_of_category(struct span category, struct buf *out)
     buf_printf(out, "[-:]*");
 }
 
-/* NULL: it is a pattern. */
+/* Returns what to write instead of a key, or NULL if the text is a pattern. */
 static const char *advice_for(struct span text)
 {
     struct uuid key;

@@ -10,7 +10,10 @@
  * 2. It is never later than the oldest entry that waits for its upload. Entries without events,
  *    such as acknowledgements, don't move the position.
  * 3. It goes back when the cut does. No sample is left for that cut, so the time in its position
- *    counts, as it does for a node that starts beside an outdated archive. */
+ *    counts, as it does for a node that starts beside an outdated archive.
+ *
+ * A *position* is an event's place in the global order, and is about its time in nanoseconds. The
+ * supervisor feeds in samples, and the cluster's reports with each bucket's archived position. */
 #include "proto/recovery_point.h"
 
 #include "common/position.h"
@@ -92,7 +95,8 @@ static struct coverage find_coverage(const struct msg_cluster_reply *cluster, ui
     return coverage;
 }
 
-/* Positions may be ahead of the clock, so what is known otherwise limits their time. */
+/* Sets the point from the time in the cut's position. Positions may be ahead of the clock, so the
+ * result is no later than the point so far, or else the first sample. */
 static void go_by_cut(struct recovery_point *point, uint64_t cut, int64_t now_ms, uint64_t wall_ms)
 {
     if (cut < POSITION_FLOOR) {
@@ -110,6 +114,8 @@ static void go_by_cut(struct recovery_point *point, uint64_t cut, int64_t now_ms
     point->cut = cut;
 }
 
+/* Advances the point to the latest sample that the cut has reached, but not beyond limit_ms, and
+ * drops the samples up to that one. */
 static void go_by_samples(struct recovery_point *point, uint64_t cut, int64_t limit_ms)
 {
     unsigned reached = 0;

@@ -131,7 +131,7 @@ static _Atomic uint64_t *words_at(const struct shelf *shelf, uint64_t place)
     return shelf->events + (shelf->events_bytes - room_at(shelf, place)) / WORD;
 }
 
-/* Whole words, as far as the ring goes; zeros behind them. */
+/* Copies whole words as far as the ring goes, and fills the rest with zeros. */
 static void read_words(const struct shelf *shelf, uint64_t place, void *to, size_t len)
 {
     const _Atomic uint64_t *from = words_at(shelf, place);
@@ -155,7 +155,7 @@ static void write_words(struct shelf *shelf, uint64_t place, const void *from, s
     }
 }
 
-/* Nothing from this place on had been overwritten when the last word was read. */
+/* Whether nothing from this place on had been overwritten when the last word was read. */
 static bool is_whole(const struct shelf *shelf, uint64_t place)
 {
     return place != 0 &&
@@ -181,8 +181,9 @@ static _Atomic uint64_t *line_of(const struct shelf *shelf, struct span stream, 
     return shelf->slots + ((hash & UINT32_MAX) * shelf->lines >> 32) * LINE_SLOTS;
 }
 
-/* The slot of a stream, or the one that it may take: that with the oldest event. *ret_head: of its
- * newest event, which was whole when this returns; *ret_place 0: it isn't there. */
+/* Returns a stream's slot, or else the one that it may take, which has the oldest event of its
+ * line. *ret_place and *ret_head are those of the stream's newest event, which was intact when this
+ * returned. *ret_place is 0 if the stream isn't there. */
 static _Atomic uint64_t *find(const struct shelf *shelf, uint64_t partition, struct span stream,
                               uint64_t *ret_tag, uint64_t *ret_place, struct event_head *ret_head)
 {
@@ -215,7 +216,7 @@ static _Atomic uint64_t *find(const struct shelf *shelf, uint64_t partition, str
 
 void shelf_clear(struct shelf *shelf)
 {
-    /* Wherever the earlier process was: all its places lie before this. */
+    /* All places of an earlier process lie before this one, wherever it had got to. */
     const uint64_t tail = atomic_load(&shelf->head[HEAD_TAIL]);
     shelf->end = next_lap(shelf, next_lap(shelf, tail));
     shelf->left_end = tail != 0 ? shelf->end + shelf->events_bytes : 0;
@@ -257,7 +258,7 @@ struct span shelf_take_unused(struct shelf *shelf, uint64_t bytes)
 {
     if (shelf->left_end > align_up(shelf->end, PAGE))
         return take_left(shelf, bytes);
-    /* What lies more than a lap back, the writer has reached again. */
+    /* The writer has reused whatever lies more than a lap back. */
     uint64_t from =
         max_u64(shelf->returned, align_up(before_end(shelf, shelf->events_bytes), PAGE));
     if (room_at(shelf, from) == 0)
@@ -338,7 +339,8 @@ static void inherit_hints(struct shelf_event *head, uint64_t place,
         head->hints[i] = before->hints[i - 1] + step;
 }
 
-/* head: all but its length and hints. before: that of the previous event, or zeros. */
+/* Writes an event into the ring, and returns its place, or 0 if it is too large. `head` lacks only
+ * its length and hints. `before` is the previous event's header, or zeros. */
 static uint64_t put(struct shelf *shelf, const struct rec_stored_event *event,
                     struct shelf_event head, const struct shelf_event *before)
 {
@@ -427,9 +429,10 @@ struct question {
     const struct uuid *partition_key;
 };
 
-/* *ret_watermark: the answer shows all events below it, and none above. So a transaction is shown
- * whole or not at all: the watermark moves when all of its events are there. If one has just come
- * between the two looks, another try finds it whole. */
+/* Finds a stream's newest event, if the shelf is fresh enough for the question. The reply shows all
+ * events below *ret_watermark, and none above. So a transaction is shown whole or not at all,
+ * because the watermark moves when all its events are there. If one has arrived between reading the
+ * watermark and the slot, another try finds it whole. */
 static bool find_newest(const struct shelf *shelf, const struct question *q, uint64_t *ret_place,
                         struct event_head *ret_head, uint64_t *ret_watermark)
 {
@@ -471,7 +474,7 @@ uint64_t shelf_reached(const struct shelf *shelf)
     return atomic_load_explicit(&shelf->head[HEAD_REACHED], memory_order_acquire);
 }
 
-/* Appends the event there, which must have this version. */
+/* Appends the event at this place to `events`. Returns false unless it has this version. */
 static bool copy_event(const struct shelf *shelf, uint64_t place, uint64_t version,
                        struct buf *events)
 {
@@ -488,7 +491,7 @@ static bool copy_event(const struct shelf *shelf, uint64_t place, uint64_t versi
     return stored.version == version;
 }
 
-/* len: of its stored event, as a guess. */
+/* Prefetches an event. `len` is a guess at its stored length. */
 static void prefetch_event(const struct shelf *shelf, uint64_t place, uint64_t len)
 {
     const uint8_t *from = (const uint8_t *)words_at(shelf, place);
@@ -514,8 +517,8 @@ void shelf_expect_scan(const struct shelf *shelf, const struct msg_scan_stream_r
     }
 }
 
-/* A stream's events lie far apart, and are often alike. Without this, the processor would wait for
- * memory once for each. count: so many are needed before this one. */
+/* Prefetches up to `count` events before this one. A stream's events lie far apart, and often have
+ * similar sizes. Without this, the CPU would wait for memory once for each. */
 static void expect_events(const struct shelf *shelf, uint64_t place,
                           const struct shelf_event *event, uint64_t count)
 {

@@ -81,7 +81,8 @@ static void warn_of_expiry(const struct config *config)
     buf_release(&error);
 }
 
-/* The node starts all the same: it must not stop serving because of its backup. */
+/* Warns if the archive's keys or credentials can't be loaded. The node starts all the same, since
+ * it must not stop serving because of its backup. */
 static void warn_of_archive(const struct config *config)
 {
     struct access access;

@@ -1,4 +1,8 @@
-"""What tests/lint does with its tools: which files are new, and which checks each of them gets."""
+"""Runs the linters for the script tests/lint, which installs them. It exits with 1 if any reports a problem.
+
+By default it checks the *new* files: those added since the commit FIRST_RELEASE. C gets clang-format and clang-tidy,
+JavaScript clang-format, shell scripts shellcheck, and Python ruff and, outside tests/, mypy. Files of one kind are
+checked in batches, several at a time. With --javascript, only Biome runs."""
 
 import argparse
 import collections
@@ -73,7 +77,7 @@ def kind(name: str) -> str:
 
 @functools.cache
 def new_headers() -> str:
-    """As a regular expression. clang-tidy reports what it finds in them while it checks a file that includes them."""
+    """A regex of the new headers. clang-tidy reports their findings while it checks a file that includes them."""
     return "(^|/)(" + "|".join(name for name in new_files() or [] if name.endswith((".h", ".def"))) + ")$"
 
 
@@ -104,7 +108,7 @@ def commands(names: list[str], fix: bool, steps: int, passed: set[str]) -> list[
 
 
 def batches(names: list[str]) -> Iterator[list[str]]:
-    """Of one kind, and either all tests or none."""
+    """Splits the files into batches, each of one kind, and either all tests or none."""
     groups = collections.defaultdict(list)
     for name in names:
         groups[kind(name), name.startswith("tests/")].append(name)
@@ -113,7 +117,7 @@ def batches(names: list[str]) -> Iterator[list[str]]:
 
 
 def problems(name: str, checks: Iterable[Command]) -> str:
-    """What the checks say; an empty text where all is well."""
+    """Runs the checks, and returns the output of those that fail."""
     said = ""
     for command in checks:
         done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
@@ -124,14 +128,14 @@ def problems(name: str, checks: Iterable[Command]) -> str:
 
 
 def types(names: list[str]) -> str:
-    """One run for all files: they import each other. What libraries say of their types doesn't count."""
+    """Runs mypy once for all files, because they import each other. The types of installed libraries are ignored."""
     return problems("types", [[TOOLS / "mypy", "--no-site-packages", "--ignore-missing-imports", "--no-error-summary",
                                "--disallow-untyped-defs", "--scripts-are-modules", "--explicit-package-bases",
                                "--cache-dir=/dev/null", *names]])
 
 
 def javascript(names: list[str]) -> str:
-    """With the TypeScript library's linter. The console has its own layout, and terse callbacks."""
+    """Runs Biome, the TypeScript library's linter. The console has its own layout, and terse callbacks."""
     skipped = "style/useTemplate", "suspicious/useIterableCallbackReturn", "suspicious/noAssignInExpressions"
     biome: Command = [BIOME, "lint", "--error-on-warnings", "--config-path=clients/typescript"]
     return problems("JavaScript", [[*biome, *(f"--skip={rule}" for rule in skipped), *names],

@@ -127,7 +127,8 @@ static void take_sample(struct sampler *sampler)
     control_client_close(client);
 }
 
-/* sierradb_name{label="x"} 17. Restarts stand before what the processes tell. */
+/* Takes one line, such as sierradb_name{label="x"} 17. The counts of restarts come before the
+ * processes' own metrics, so those are reset in time. */
 static void take_line(struct sampler *sampler, char *line, struct sample *sample)
 {
     char *space = strrchr(line, ' ');
@@ -189,7 +190,7 @@ static void take_growth(const char *name, uint64_t value, uint64_t before, struc
         sample->has_peers = true;
 }
 
-/* Keeps the value of the name's label. */
+/* Counts an occurrence, and keeps the value of the metric's label. */
 static void note(struct happened *happened, const char *name)
 {
     const char *label = strchr(name, '"');
@@ -198,6 +199,7 @@ static void note(struct happened *happened, const char *name)
     snprintf(happened->last, sizeof happened->last, "%.*s", (int)strcspn(label, "\""), label);
 }
 
+/* Adds a finished sample to the history, with its marks, which are labels on the charts. */
 static void keep(struct sampler *sampler, struct sample *sample, uint64_t now_ms)
 {
     struct past *past = &sampler->past;
@@ -236,7 +238,7 @@ static void keep(struct sampler *sampler, struct sample *sample, uint64_t now_ms
         past_mark(past, now_ms, text);
 }
 
-/* Prometheus counts all up to each bound. */
+/* Turns Prometheus's cumulative counts of a histogram into counts for each range. */
 static void take_differences(uint64_t counts[static HISTOGRAM_BOUNDS + 1])
 {
     for (unsigned i = HISTOGRAM_BOUNDS; i > 0; i--)

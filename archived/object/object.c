@@ -7,7 +7,11 @@
  *
  * The name holds a hash of the uncompressed entries, whose CRCs are zeroed first. A reader checks
  * the tag before it unpacks anything, and at the last entry compares the size, the chains and, if
- * asked, the hash with those in the name. */
+ * asked, the hash with those in the name.
+ *
+ * A *chain* is the value of the log's hash chain at an entry; the name has those at both ends of
+ * the range. With a key, the name has MACs of the chains and the hash (archive_key_hide_*), so that
+ * it can't confirm a guess at the content. Reading functions return NULL, or what is wrong. */
 #include "archived/object/object.h"
 
 #include <lz4.h>

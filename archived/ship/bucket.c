@@ -4,7 +4,12 @@
  * A worker holds the bucket's lock during a step, but releases it for each request to the storage
  * and while it paces its reads, so other steps of the bucket can run meanwhile. An upload reads
  * its entries first, then looks whether compaction has rewritten them, and is sent only if the
- * planner still wants it and this node still leads the bucket in the same term. */
+ * planner still wants it and this node still leads the bucket in the same term.
+ *
+ * The steps list, upload, compare, read back and delete objects. Others write or remove a *marker*,
+ * an object which records that erased content has left the archive, or check whether the storage
+ * keeps old versions. `news` is what the supervisor last said of the log, such as how far it is
+ * committed. The *cache* is a local file that saves the listing across restarts. */
 #include "archived/ship/bucket.h"
 
 #include <sys/random.h>

@@ -1,5 +1,6 @@
-/* Saves what archived knows of a bucket's local segments and of its objects in one file, so that
- * this knowledge survives a restart.
+/* Saves what archived knows of a bucket's local segments and of its objects in the archive, in one
+ * file for each bucket, so that this knowledge survives a restart. The *generation* identifies the
+ * store's folder in the archive, and changes with each restore.
  *
  * The file has a header and the two arrays as they are in memory. Its checksum also covers the
  * structs' sizes, CACHE_VERSION, the storage's endpoint and URL, and the generation. The file is

@@ -1,5 +1,7 @@
-/* Loads what access to the archive needs (access.h): the encryption keys, the credentials or the
- * settings of a role, and the CA certificates.
+/* Loads what archived's threads share for their access to the archive: the encryption keys, the CA
+ * certificates, and either fixed S3 credentials or the settings of an AWS role, with which
+ * temporary ones are fetched. Files come through the *opener*, a thread outside the sandbox. A
+ * loader that fails returns false, and explains it in `error`.
  *
  * The keys are read once, because a leader must judge all objects by one set of keys. Credentials
  * and certificates are read again at each access_load, so that they can be replaced without a
@@ -175,7 +177,8 @@ bool access_reload_credentials(struct access *access, struct buf *error)
 
 /* --- Roles --- */
 
-/* ECS tells only a path, which follows the address of its agent. EKS tells the whole URL. */
+/* Finds the URL of the credentials provider. ECS gives only a path, which follows the address of
+ * its agent. EKS gives the whole URL. */
 static bool read_url(const struct access *access, struct role *role, struct buf *error)
 {
     const char *name = "archive.credentials_url";
@@ -208,7 +211,8 @@ static bool read_url(const struct access *access, struct role *role, struct buf 
     return expected == NULL;
 }
 
-/* The file is replaced long before its token expires, so each renewal reads it. */
+/* Reads the token that authenticates this process to the provider. Its file is replaced long before
+ * its token expires, so each renewal reads it. */
 static bool read_token(struct access *access, struct role *role, struct buf *error)
 {
     const char *name = opener_token_variable(access->config);

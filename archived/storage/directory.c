@@ -1,4 +1,6 @@
-/* Keeps the archive's objects as files in a directory.
+/* Implements the archive's storage as files in a directory, where S3 isn't used. A key has the form
+ * GENERATION/BUCKET/NAME, and its two folders are made and removed as needed. A *part* is the
+ * temporary file of an upload.
  *
  * An upload writes KEY.part, syncs it, renames it and syncs the folder, so an object is durable and
  * complete or doesn't exist. A deletion is synced too, so that erased content can't come back after
@@ -71,8 +73,9 @@ static bool sync_folder(struct layout_path folder)
     return finish(fd, fd >= 0 && fsync(fd) == 0);
 }
 
-/* Whoever makes a bucket's folder syncs both levels above it, since another thread that has made
- * the generation's may not have got that far. A folder that isn't durable doesn't stay. */
+/* Makes a bucket's folder, and syncs both levels above it, since another thread that has made the
+ * generation's folder may not have synced that yet. If a sync fails, the folder is removed
+ * again. */
 static bool make_folders(struct layout_path folder)
 {
     const struct layout_path generation = parent_of(folder);
@@ -236,7 +239,7 @@ static enum err ask_versioning(struct storage *storage, enum archive_wait *ret_k
     return ERR_OK;
 }
 
-/* A file system's snapshots are out of sight. */
+/* A file system's snapshots can't be seen from here, so no old versions can be listed. */
 static enum err list_versions(struct storage *storage, const char *after, struct version_page *page)
 {
     (void)storage, (void)after;

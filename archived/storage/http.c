@@ -89,7 +89,8 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *ctx)
     return size * count;
 }
 
-/* libcurl calls it at least once a second. Any result but 0 ends the request. */
+/* Enforces the deadline: timeout_ms, and as much again for each MiB transferred. libcurl calls this
+ * at least once a second. Any result but 0 ends the request. */
 static int on_progress(void *ctx, curl_off_t to_receive, curl_off_t received, curl_off_t to_send,
                        curl_off_t sent)
 {
@@ -151,7 +152,8 @@ static void set_proxy(struct http *http, const char *setting)
     secret_release(&login);
 }
 
-/* An empty header removes libcurl's own. */
+/* Turns NUL-terminated header lines into libcurl's list. The empty "Expect:" removes the one that
+ * libcurl would add. */
 static struct curl_slist *list_headers(struct span lines)
 {
     struct curl_slist *headers = curl_slist_append(NULL, "Expect:");

@@ -71,7 +71,8 @@ static void renew_if_due(struct storage *storage)
     pthread_mutex_unlock(&access->renewing);
 }
 
-/* A failure is no error of the request yet, so storage->error stays. */
+/* Gets new credentials, or records why that has failed. A failure isn't yet an error of the
+ * request, so storage->error stays as it is. */
 static void renew(struct storage *storage)
 {
     struct access *access = storage->access;

@@ -20,7 +20,7 @@
 #define QUOTE_LEN    16U
 #define ROLE_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_+=,.@-"
 
-/* An element has ended. The root's depth is 1. */
+/* The callback for the end of an XML element. The root's depth is 1. */
 typedef void element_fn(void *ctx, unsigned depth, const char *name, const char *text);
 
 struct walk {
@@ -65,7 +65,8 @@ static void end_item_field(struct reply_item *item, const char *name, const char
         item->is_latest = strcmp(text, "true") == 0;
 }
 
-/* STS wraps its errors in one more element. */
+/* Copies a known field into the reply. STS wraps its errors in one more element, hence the depth of
+ * 3. */
 static void end_field(struct reply *reply, unsigned depth, const char *name, const char *text)
 {
     const struct {
@@ -184,7 +185,7 @@ static void set_part(struct buf *part, const char *text)
     buf_append(part, text, strlen(text) + 1);
 }
 
-/* STS has them in Response, Result, Credentials. */
+/* STS nests the credentials' fields in the elements Response, Result and Credentials. */
 static void on_credentials_element(void *ctx, unsigned depth, const char *name, const char *text)
 {
     struct buf *parts = ctx;
@@ -249,7 +250,7 @@ static void on_end(void *ctx, const char *name)
     walk->text.len = 0;
 }
 
-/* Entities could make a small reply a huge one. */
+/* Refuses a DOCTYPE, because its entities could expand a small reply to a huge one. */
 static void on_doctype(void *ctx, const char *name, const char *system, const char *public,
                        int has_subset)
 {
@@ -296,7 +297,8 @@ static const char *json_text_any_case(json_t *object, const char *name)
     return "";
 }
 
-/* 2026-12-30T04:32:39.123Z, or with an offset such as +02:00, cut to seconds. 0: it is no time. */
+/* Parses a time such as 2026-12-30T04:32:39.123Z, or one with an offset such as +02:00. Returns
+ * milliseconds since 1970, cut to whole seconds, or 0 if the text is no time. */
 static uint64_t parse_time(const char *text)
 {
     struct tm time = {0};

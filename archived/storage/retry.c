@@ -1,4 +1,5 @@
-/* Decides whether a command repeats a failed request to the storage, and pauses before it does.
+/* Decides whether a failed request to the archive's storage is repeated, and pauses before that.
+ * Only a storage that is marked `is_patient` retries here, as those of the command-line tools do.
  *
  * Only ERR_AGAIN is repeated, with exponential backoff and jitter. Until some request of the
  * process has succeeded, the settings may be wrong, so a request gives up within seconds. From then

@@ -1,4 +1,6 @@
-/* Keeps the archive's objects on an S3 server.
+/* Implements the archive's storage on an S3 server: it puts, gets, deletes and lists objects. So
+ * that erasures can be proven, it also asks whether the S3 bucket keeps old versions, and lists
+ * those. "Bucket" always means S3's here. An *exchange* is one request with its result.
  *
  * Only plain PUT, GET, DELETE and listings are used, and nothing conditional or multipart, in which
  * servers differ. Each request is signed, and repeated once if its credentials are refused and a
@@ -220,7 +222,8 @@ static enum err list(struct storage *storage, const char *folder, storage_each_f
     return err;
 }
 
-/* Versions that were made before it was suspended stay, so any status counts. */
+/* Asks whether the bucket keeps old versions. Those made before versioning was suspended stay, so
+ * any status counts as yes. A server that doesn't implement the request (501) keeps none. */
 static enum err ask_versioning(struct storage *storage, enum archive_wait *ret_kept)
 {
     struct s3 *s3 = (struct s3 *)storage;
@@ -254,8 +257,9 @@ static void on_version(void *ctx, const struct reply_item *item)
         version_page_add(paging->page, item->key + prefix.len, version);
 }
 
-/* *marks: of this page, and afterwards of the next. A server that doesn't know the request may take
- * it for a plain listing. */
+/* Lists one page of versions. *marks has the key and version after which the page begins, and is
+ * replaced by those for the next page. A server that doesn't know the request may take it for a
+ * plain listing. */
 static enum err list_version_page(struct s3 *s3, struct version_paging *paging, struct reply *marks)
 {
     struct reply reply = {.on_item = on_version, .ctx = paging};
@@ -285,7 +289,8 @@ static enum err list_version_page(struct s3 *s3, struct version_paging *paging, 
     return ERR_OK;
 }
 
-/* One request is enough, unless its page has no whole key. */
+/* Lists the versions of the keys after `after`. One request is enough, unless its page breaks off
+ * within the versions of its only key. */
 static enum err list_versions(struct storage *storage, const char *after, struct version_page *page)
 {
     struct s3 *s3 = (struct s3 *)storage;
@@ -413,7 +418,7 @@ static enum err send_signed(struct s3 *s3, struct exchange *exchange,
 
 /* --- Refusals --- */
 
-/* Other credentials would help, as opposed to other permissions. */
+/* Whether new credentials could cure this error, as opposed to more permissions. */
 static bool is_about_credentials(const char *code)
 {
     static const char *const codes[] = {
@@ -444,6 +449,8 @@ static const char *advice_for(long status, const char *code)
     return "";
 }
 
+/* Classifies a reply that isn't a success, sets the exchange's results, and records the error's
+ * text. `passes` means that the failure may be temporary. */
 static enum err judge(struct s3 *s3, struct exchange *exchange, struct span token)
 {
     const struct config *config = s3->storage.access->config;

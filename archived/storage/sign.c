@@ -33,8 +33,8 @@ static struct hex hash_of(struct span text)
     return hex_of(digest);
 }
 
-/* Not all servers check the SHA-256 of a body, but all check its MD5. Empty where OpenSSL has no
- * MD5, as under FIPS. */
+/* Returns the body's MD5 in base64. Not all servers check the SHA-256 of a body, but all check its
+ * MD5. The result is empty where OpenSSL has no MD5, as under FIPS. */
 static struct span md5_of(struct span body, uint8_t base64[static 2 * MD5_BYTES])
 {
     uint8_t md5[MD5_BYTES];
@@ -42,7 +42,7 @@ static struct span md5_of(struct span body, uint8_t base64[static 2 * MD5_BYTES]
     return span_of(base64, has_md5 ? (size_t)EVP_EncodeBlock(base64, md5, sizeof md5) : 0);
 }
 
-/* Each text is signed with the signature of the one before. */
+/* Computes a chain of HMACs, in which each result is the key for the next text. */
 static struct hex sign_in_turn(const char *secret, const struct span texts[], size_t count)
 {
     uint8_t key[sizeof "AWS4" + sizeof((struct credentials){0}.secret)];

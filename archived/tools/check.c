@@ -3,7 +3,13 @@
  * It reports an object that is corrupt or missing, a gap in a bucket's entries, a bucket with two
  * histories, one that ends long before the others, and an unreadable list of members. A leader may
  * merge objects meanwhile, so a missing one is a problem only if a new listing still has it. A
- * failure of the storage proves nothing about the archive, and exits with EXIT_NOT_RUN. */
+ * failure of the storage proves nothing about the archive, and exits with EXIT_NOT_RUN.
+ *
+ * A *generation* is the archive's folder for a store since its creation or last restore. An object
+ * holds a range of one bucket's log entries, and its name has the log's hash chain at both ends,
+ * its *boundaries*. Objects whose boundaries don't lie on one chain come from two histories, a
+ * *fork*. A *cut* is a position in the global order of events up to which the buckets can be
+ * restored consistently. */
 #include <jansson.h>
 #include <unistd.h>
 
@@ -54,7 +60,8 @@ int check_run(struct archive *archive)
     return err != ERR_OK ? EXIT_NOT_RUN : is_intact ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
-/* Only the other buckets show that one lacks its newest objects. */
+/* Reports a bucket that lacks its newest objects, which only the other buckets can show: `due` is
+ * the latest cut that some bucket uploaded so long ago that all should have it. */
 static void check_cuts(struct checking *checking)
 {
     const struct archive *archive = checking->archive;
@@ -92,7 +99,8 @@ static enum err check_members(struct checking *checking)
     return err;
 }
 
-/* ERR_EXISTS: the object is of another history than some other one. */
+/* Unpacks and checks all entries of a downloaded object. Returns ERR_EXISTS if its hash chain
+ * contradicts the boundary of another object. */
 static enum err check_object(const struct archive *archive, struct fetch *fetch,
                              struct boundaries *boundaries)
 {
@@ -128,8 +136,8 @@ static enum err list_again(struct checking *checking, uint32_t bucket,
     return err != ERR_OK && !archive_fail(archive) ? err : ERR_OK;
 }
 
-/* Queues the unread objects from the place *ahead on, and returns the first in the queue. NULL: all
- * are read. */
+/* Queues the unread objects from the index *ahead on, and returns the first in the queue, or NULL
+ * when all are read. */
 static struct fetch *next_object(struct checking *checking, uint32_t bucket, size_t *ahead)
 {
     const struct listing *listing = &checking->archive->listings[bucket];
@@ -142,8 +150,8 @@ static struct fetch *next_object(struct checking *checking, uint32_t bucket, siz
     return fetch_queue_wait(&checking->queue);
 }
 
-/* An object that is missing was merged, unless the next listing still has it. Errors are those of
- * the storage. */
+/* Checks all objects of one bucket. An object that is missing was merged, unless the next listing
+ * still has it. Returns only errors of the storage; corruption goes into `problems`. */
 static enum err check_objects(struct checking *checking, uint32_t bucket)
 {
     const struct listing *listing = &checking->archive->listings[bucket];

@@ -1,5 +1,7 @@
-/* Records which objects a bucket's log was made of, so that a resumed restore gives what a fresh
- * one would.
+/* Records from which archived objects a restore has built a bucket's log, so that a resumed restore
+ * gives what a fresh one would. The log's hash chain can't show that, because an erasure changes
+ * the content of entries and keeps their chain. Each record also has the entries' *provenance*:
+ * what the finished restore must know of them, such as their data format.
  *
  * Before entries are written, a record notes their range and a fingerprint of the objects that the
  * listing offers for them. The next run computes each fingerprint again, and keeps the log only up
@@ -112,7 +114,9 @@ static enum err read_records(struct journal *journal)
     return err;
 }
 
-/* A name has the hash of its object's entries, so equal names mean equal content. 0: no single
+/* Hashes the name of the object that a restore chooses for the entries in (after, last]. A restore
+ * that undoes deletions may use the overlapping objects too, so their names count then. A name has
+ * the hash of its object's entries, so equal names mean equal content. Returns 0 if no single
  * object is chosen for all these entries. */
 static uint64_t fingerprint_of(const struct journal *journal, uint64_t after, uint64_t last)
 {

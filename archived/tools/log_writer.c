@@ -1,5 +1,8 @@
-/* Writes one bucket's downloaded entries as the sealed segments of a backup. A segment grows in
- * REWRITE_DIR, and is renamed into segments/ once it is sealed and synced.
+/* Writes one bucket's entries, which a restore has downloaded from the archive, as the sealed
+ * segments of a backup. A segment grows in REWRITE_DIR, and is renamed into segments/ once it is
+ * sealed and synced. Each entry's hash chain must agree with the *boundaries*, the chains in the
+ * names of the archive's objects; otherwise it is of another history, which is ERR_EXISTS. The
+ * caller says up to which entry, valid_idx, an earlier run's log still matches the archive.
  *
  * To resume, nothing that an earlier run has left is trusted:
  *
@@ -15,7 +18,7 @@
 
 #include "bucketd/core/log/prepare.h"
 
-/* adopt_log gives the disk its id. */
+/* The disk's id is a placeholder, which adopt_log replaces in a later step of the restore. */
 #define DISK_ID_FOR_NOW 1U
 #define BATCH_BYTES     (256U << 10)
 
@@ -65,8 +68,9 @@ enum err log_writer_open(struct log_writer *writer, uint64_t valid_idx, bool *re
     return err;
 }
 
-/* Replicas end their segments in different places, so after a failover one may get too long. A late
- * date for the next one only delays retention. */
+/* Begins a new segment where the archived replica did, or when this one is full. Replicas end their
+ * segments in different places, so after a failover one may get too long. The next one is then
+ * dated by its object's upload, which is late, but only delays retention. */
 enum err log_writer_add(struct log_writer *writer, const struct object_reader *source,
                         const struct wal_record *record)
 {
@@ -138,8 +142,9 @@ static enum err keep_segment(struct log_writer *writer, uint64_t valid_idx, bool
     return err;
 }
 
-/* The later steps of a restore share the segment by a hard link, and adopt_log may have written
- * their node's index into its header. If this fails, the segment counts as corrupt. */
+/* Resets the node's index in the next segment's header. The later steps of a restore share the
+ * segment by a hard link, and adopt_log may have written their node's index into its header. If
+ * this fails, the segment counts as corrupt. */
 static void reset_node(const struct log_writer *writer)
 {
     struct disk *disk = writer->disk;
@@ -201,7 +206,7 @@ static void on_segment_name(void *ctx, const char *name)
     BUF_PUSH(uint64_t, (struct buf *)ctx, strtoull(name, NULL, 10));
 }
 
-/* Step 3, from the end. */
+/* Step 3. Removes the segments that weren't kept. */
 static enum err remove_rest(struct log_writer *writer)
 {
     struct disk *disk = writer->disk;
@@ -318,7 +323,8 @@ static enum err seal_segment(struct log_writer *writer)
     return err;
 }
 
-/* The next segment begins with this state, whose sequences it takes. */
+/* Counts a sealed segment. The next one begins with its end state, and takes ownership of that
+ * state's array of sequences. */
 static void end_segment(struct log_writer *writer, struct wal_state *state)
 {
     free(writer->start.state.next_seq);

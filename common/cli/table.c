@@ -105,7 +105,7 @@ static unsigned print_some(const struct table *table, unsigned width, struct buf
     return layout.hidden & ~table->hidden;
 }
 
-/* How much wider than this the table is. */
+/* Returns by how much the table exceeds this width. */
 static int excess(const struct table *table, const struct layout *layout, int width)
 {
     int sum = -layout->gap;
@@ -114,7 +114,8 @@ static int excess(const struct table *table, const struct layout *layout, int wi
     return sum - width;
 }
 
-/* Narrower gaps first, then fewer columns, then narrower ones; the first column names its row. */
+/* Narrows the gaps, then hides spare columns, then narrows the widest ones. The first column names
+ * its row, and is never narrowed. */
 static void fit(const struct table *table, int width, struct layout *layout)
 {
     if (excess(table, layout, width) > 0)
@@ -161,7 +162,8 @@ static void print_row(const struct table *table, const char *const cells[],
     }
 }
 
-/* How much of the text stands in this line: up to a comma, else a space, else a whole character. */
+/* Returns how many bytes of the text go into this line. It breaks after a comma, or else at a
+ * space, or else between two characters. */
 static int line_len(const char *text, int width)
 {
     int len = (int)strnlen(text, (size_t)width + 1);

@@ -92,6 +92,7 @@ bool time_text_parse_option(const char *option, const char *text, uint64_t now_m
     return false;
 }
 
+/* Parses a position in the global order of events, given as a number or as the id MS-N. */
 bool time_text_parse_position(const char *text, uint64_t *ret_position)
 {
     const char *dash = strchr(text, '-');
@@ -119,7 +120,7 @@ static bool has_shape(struct span text)
     return ok;
 }
 
-/* -1: these aren't digits. */
+/* Returns the decimal number at this offset, or -1 if those bytes aren't all digits. */
 static int number_at(struct span text, size_t at, unsigned digits)
 {
     int number = 0;
@@ -131,7 +132,8 @@ static int number_at(struct span text, size_t at, unsigned digits)
     return number;
 }
 
-/* .678 and finer digits. Returns their length, which may be 0. */
+/* Parses a fraction of a second, such as .678, and ignores finer digits. Returns its length, which
+ * may be 0. */
 static size_t parse_fraction(struct span text, unsigned *ret_ms)
 {
     size_t at = 1;
@@ -144,7 +146,7 @@ static size_t parse_fraction(struct span text, unsigned *ret_ms)
     return at;
 }
 
-/* Z, +01, +0100 or +01:00 */
+/* Parses a zone of the form Z, +01, +0100 or +01:00. */
 static bool parse_zone(struct span text, int *ret_minutes)
 {
     *ret_minutes = 0;

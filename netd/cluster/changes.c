@@ -5,7 +5,12 @@
  * list to the supervisor, which stores it, and to the other nodes, which merge it entry by entry. A
  * cluster has no list until its first change, which may_change allows only when no node runs a
  * program that is too old for one. A node changes its own entry only after another node has
- * confirmed its list, so that it can't undo what happened while it was unreachable. */
+ * confirmed its list, so that it can't undo what happened while it was unreachable.
+ *
+ * An entry has a node's address, its zone, and whether it is removed. An *even* list asks for equal
+ * numbers of replicas and leaders on all nodes. Zones and even lists each need a newer *data
+ * format*, which older programs refuse; formats_ask raises it. Functions explain a refusal in
+ * `why`, so an empty `why` mostly means success. */
 #include "common/address.h"
 #include "common/data_format.h"
 #include "netd/cluster/internal.h"

@@ -8,7 +8,11 @@
  * 3. Every HOLD_MS, it asks each wanted node that lacks a bucket led here to start a replica.
  *
  * One local leader at a time *feeds* its learners, so the limit on the copying speed holds for the
- * whole node. Nothing here is stored: all of it follows again from the list and the gossip. */
+ * whole node. Nothing here is stored: all of it follows again from the list and the gossip.
+ *
+ * A node's *rank* says whether it may get replicas, or is removed or silent for too long. A
+ * *learner* is a new replica that is still copying the log, and doesn't vote yet. A *hold* is the
+ * request of step 3. */
 #include <stdlib.h>
 
 #include "common/assert.h"

@@ -9,7 +9,11 @@
  *   RAISING    becomes ON when all live nodes have the format. The router then proposes positions.
  *
  * Appends are held back in UNDECIDED and RAISING, so that a new store's first event has a position,
- * but a wait ends after HOLD_MS_MAX. */
+ * but a wait ends after HOLD_MS_MAX.
+ *
+ * A *head* is the position of a bucket's last event. `had_log` says that this node's disk wasn't
+ * empty when netd started; such a node looks for a new store only when an append comes. *News*
+ * tells the event loop that held appends should try again. */
 #include "netd/cluster/positions.h"
 
 #include "common/data_format.h"
@@ -126,7 +130,8 @@ static void advance(struct positions *positions, uint64_t now_ms)
         raise_format(positions, now_ms);
 }
 
-/* Older programs can't read a close_req, so no round begins before all nodes have been heard. */
+/* Begins a round of heads when it may. Older programs can't read its request, close_req, so no
+ * round begins before all nodes have been heard. */
 static void find_out(struct positions *positions, uint64_t now_ms)
 {
     const struct positions_config *config = &positions->config;

@@ -3,7 +3,12 @@
  * The gossip has the node's health and the state of each local replica. The *view* (view.h)
  * combines the same facts with the last gossip of every other node. It is built anew for each use,
  * and asks nobody, so it is available during a partition but may be stale. The report for `sierradb
- * cluster status`, the metrics and the census for failover all derive from it. */
+ * cluster status`, the metrics and the census for failover all derive from it.
+ *
+ * A local replica is `placed` if this node holds it, `linked` while its process is connected, and
+ * `known` once that has reported its state, which is in `last`. A cluster is *listed* once it has a
+ * membership list; until then the configuration gives the placement. The *census* counts the nodes
+ * and leaders that this node hears, to tell whether it is cut off. */
 #include "common/crc32c.h"
 #include "common/retention.h"
 #include "netd/cluster/internal.h"
@@ -113,6 +118,7 @@ static enum node_health health_of(const struct cluster *cluster)
     return NODE_HEALTHY;
 }
 
+/* Hashes the parsed deletion.rules, so that nodes can compare theirs. The result is never 0. */
 uint64_t report_hash_rules(const struct config *config)
 {
     struct retention_rules rules;
@@ -211,6 +217,7 @@ struct census cluster_census(struct cluster *cluster)
     return census;
 }
 
+/* Updates the moving average of the speed at which replicas move, for the report's time left. */
 void report_measure_speed(struct cluster *cluster, uint64_t now_ms)
 {
     struct speed *speed = &cluster->speed;

@@ -1,6 +1,8 @@
 /* Handles ACL, which here only inspects users: WHOAMI, CAT, USERS, LIST and DRYRUN. Users are
  * defined in network.users_file alone, so the subcommands that would change them are refused with
- * that advice. DRYRUN calls the same checks as a real command, and runs nothing. */
+ * that advice. DRYRUN calls the same checks as a real command, and runs nothing.
+ *
+ * An *act* is a command or subcommand that a user's rules can allow or deny. */
 #include "netd/clients/accounts.h"
 #include "netd/commands/command.h"
 #include "netd/commands/needs.h"
@@ -93,8 +95,8 @@ static enum handled list_categories(struct request *request, struct args *args)
     return HANDLED_DONE;
 }
 
-/* ACL DRYRUN user command [argument ...]: Redis 7.0 answers a text, not an error, where the user
- * has no right. */
+/* Handles ACL DRYRUN user command [argument ...]. As in Redis 7.0, a missing permission is reported
+ * as a string, not as an error. */
 static enum handled try_command(struct request *request, struct args *args)
 {
     const struct user *user =

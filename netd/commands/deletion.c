@@ -8,7 +8,11 @@
  * 4. The reply is written when all appends are answered.
  *
  * A command with several streams isn't atomic, and its error says so. EERASE is *bounded* by
- * versions, and its event id follows from its arguments, so a repeat is a duplicate. */
+ * versions, and its event id follows from its arguments, so a repeat is a duplicate.
+ *
+ * A *lookup* is one request to a bucket, and keeps its reply. EERASE replies with a *receipt*, a
+ * number that the client later compares with EERASED's to learn that the content has left the
+ * disks. */
 #include "common/partition_map.h"
 #include "proto/deletion.h"
 
@@ -121,6 +125,7 @@ enum handled cmd_xcfgset(struct request *request, struct args *args)
                                             .flags = retention.acked ? DELETION_ACKED : 0}});
 }
 
+/* Handles XDELEX and XACKDEL with a list of ids. Their reply has an outcome for each id. */
 static enum handled dequeue(struct request *request, struct args *args, uint64_t flags)
 {
     if (!args_lack_partition_key(args, request->command->name))
@@ -247,6 +252,7 @@ static enum data_format format_of(const struct rec_deletion_ask *ask)
                                                               : DATA_FORMAT_DELETION;
 }
 
+/* Writes the payload of the event in `$deletions`, which records who has deleted. */
 static void print_payload(const struct request *request, struct buf *out)
 {
     const struct client *client = request->replies->client;
@@ -257,7 +263,8 @@ static void print_payload(const struct request *request, struct buf *out)
     buf_printf(out, "}");
 }
 
-/* The lookup's body holds the records until the answer comes. */
+/* Builds the append to `$deletions` for one stream. The lookup's body holds the records until the
+ * answer comes. */
 static void prepare(struct lookup *lookup, const struct deletion *deletion, const struct key *key,
                     struct span payload)
 {
@@ -298,8 +305,9 @@ static void prepare(struct lookup *lookup, const struct deletion *deletion, cons
     };
 }
 
-/* The same erasure has the same id. So a late copy gets the first reply, and writes no second
- * record, which would tell projections of an erasure after newer events. */
+/* Derives the event id of an EERASE. The same erasure has the same id. So a late copy gets the
+ * first reply, and writes no second record, which would tell projections of an erasure after newer
+ * events. */
 static struct uuid id_of_bounded(const struct key *key, const struct rec_deletion_ask *ask)
 {
     const struct uuid own_key = deletions_key(key->partition);

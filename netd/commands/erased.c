@@ -2,7 +2,11 @@
  * and the archive.
  *
  * The result is the lowest progress among the bucket's replicas and its archive, as `sierradb
- * deletions` judges it. It comes from the nodes' last gossip, so it may be a second late. */
+ * deletions` judges it. It comes from the nodes' last gossip, so it may be a second late.
+ *
+ * A *receipt* is the index of the erasure's entry in its bucket's log. Dividing buckets renumbers
+ * their logs, so receipt_of reports 0 until `divided_idx`, the last erasure from before the
+ * division, is gone. From then on it adds an offset that lies above all earlier receipts. */
 #include "common/partition_map.h"
 #include "netd/commands/command.h"
 #include "proto/archive.h"
@@ -37,7 +41,8 @@ enum handled cmd_eerased(struct request *request, struct args *args)
     return HANDLED_DONE;
 }
 
-/* A replica that is being filled knows only the marks that it has received. */
+/* Returns the highest divided_idx among the bucket's replicas. One that is still being filled knows
+ * only the erasures that it has received. */
 static uint64_t find_divided_idx(struct span replicas, uint32_t bucket)
 {
     uint64_t divided_idx = 0;

@@ -4,7 +4,11 @@
  * own log backwards. The pages of events or streams are merged by time, newest first, and those of
  * event types are added up. The merge stops where some bucket hasn't searched that far back yet.
  * The reply's cursor has each bucket's place after the last event that was taken, so netd keeps no
- * state between calls. The buckets apply the user's read permissions. */
+ * state between calls. The buckets apply the user's read permissions.
+ *
+ * A *place* is a partition and a sequence, `need`, before which the bucket's search goes on; a
+ * `need` of 0 means that the bucket is done. A page's `left` is the share still to search, in
+ * thousandths, and `reached_ms` the time back to which it has searched. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -239,7 +243,9 @@ static uint64_t merge_events(struct request *request, struct page *pages, struct
     return count;
 }
 
-/* The latest time first. A bucket that must be asked again comes behind the events of its time. */
+/* Enters a bucket's next event into the merge, keyed so that the latest time comes first. A bucket
+ * that must be asked again is entered as a source from BUCKET_COUNT_MAX on, so it comes after the
+ * events of its time, and stops the merge there. */
 static void add_page(struct merge *merge, const struct page *pages, uint32_t bucket)
 {
     const struct page *page = &pages[bucket];

@@ -1,6 +1,7 @@
-/* Finds valid commands that most likely don't guard what their client means them to, such as a
- * WATCH or an EUNLESS on another partition key than the append's. A finding is only logged, as a
- * doubt (doubts.h); the command runs as usual.
+/* Finds valid commands that most likely don't do what their client means: a WATCH or an EUNLESS (a
+ * transaction's condition) on another partition key than the append's, an append to a watched
+ * stream outside MULTI, or a stream of EMAPPEND whose name looks like an option. A finding is only
+ * logged as a warning, called a *doubt*; the command runs as usual.
  *
  * A client makes its mistakes in every transaction, and at its beginning as much as anywhere. So
  * only the first few events, watches and conditions are compared, which bounds the cost. */
@@ -74,6 +75,7 @@ static void check_event(const struct exec *exec, const struct uuid *key,
     }
 }
 
+/* Whether a stream of this name is watched, but only under another partition key. */
 static bool watches_namesake(const struct watches *watches, const struct uuid *key,
                              struct span stream)
 {

@@ -147,8 +147,8 @@ static enum permission needs_eappend(const struct asking *asking)
                : PERMITTED;
 }
 
-/* A category such as +@all must not give back what the user's other rules deny. A rule that names
- * ECOMMIT does. */
+/* Demands the commands that ECOMMIT's clauses stand for, because a category such as +@all must not
+ * give back what the user's other rules deny. A rule that names ECOMMIT allows all clauses. */
 static enum permission needs_ecommit(const struct asking *asking)
 {
     const struct user *user = asking->user;
@@ -175,7 +175,8 @@ static enum permission needs_ecommit(const struct asking *asking)
     return has[CLAUSE_UNLESS] ? demand_command(asking, "EUNLESS") : PERMITTED;
 }
 
-/* An erased event has lost its type and tags, so $et- and $tag- show the deletions of all. */
+/* Checks ESCAN's option DELETIONS. An erased event has lost its type and tags, so $et- and $tag-
+ * show the deletions of all streams. */
 static enum permission needs_escan(const struct asking *asking)
 {
     struct args *args = asking->args;

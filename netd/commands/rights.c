@@ -6,7 +6,12 @@
  * 3. Some commands need more (needs.c).
  *
  * Arguments that a finder can't parse are refused as well. A refusal inside MULTI fails the whole
- * transaction. A client without an account has all permissions. */
+ * transaction. A client without an account has all permissions.
+ *
+ * A key is a stream's name, or a virtual one such as $partition-7 or $all. A command without a
+ * finder has its keys at a fixed index among its arguments, `command->key`; a negative index means
+ * all arguments from there on. The kind of a denial is returned as enum permission, and its
+ * subject or reason in `denied`. */
 #include "common/operator_key.h"
 #include "common/retention.h"
 #include "netd/clients/accounts.h"
@@ -154,7 +159,8 @@ enum handled rights_refuse_deletion(struct request *request, struct span stream)
     return HANDLED_DONE;
 }
 
-/* The request does the work of this other command, which the log names. */
+/* Refuses a request that does the work of another command, which the user may not run. The log
+ * names that other command. */
 static void rights_refuse_command(struct request *request, const char *command)
 {
     struct client *client = request->replies->client;
@@ -287,8 +293,8 @@ static bool keys_epscan(struct args *args, struct keys *keys)
     return parsed;
 }
 
-/* EQUERY, and EUNLESS, whose arguments are a subset. A query is refused, never narrowed to what the
- * user may read: a decision would miss events. */
+/* Checks EQUERY, and EUNLESS, whose arguments are a subset. A query is refused, never narrowed to
+ * what the user may read: a decision would miss events. */
 static bool keys_query(struct args *args, struct keys *keys)
 {
     struct equery_args equery = {0};

@@ -191,7 +191,8 @@ static void publish_node(const struct services *services, uint32_t node, const c
     buf_release(&text);
 }
 
-/* StackExchange.Redis goes, too: it asks for the master again only when it loses a connection. */
+/* Closes the connections that wait for events, and all those of StackExchange.Redis, which asks for
+ * the master again only when it loses a connection. */
 static void dismiss(struct clients *clients)
 {
     const uint64_t waiting = clients_dismiss_waiting(clients);
@@ -231,7 +232,8 @@ static bool take_master(struct request *request, struct args *args, bool *ret_is
     return true;
 }
 
-/* Libraries only report that they have found no master, as they do when all nodes are down. */
+/* Logs a wrong master's name once, because libraries only report that they have found no master, as
+ * they do when all nodes are down. */
 static void warn_of_name(struct request *request, struct span name)
 {
     struct services *services = request->services;
@@ -305,8 +307,9 @@ static void write_sentinels(struct request *request)
     }
 }
 
-/* node-redis keeps to the first sentinel that answers all its questions, even if that one calls the
- * master down. Of those questions, this is the one whose answer no client needs. */
+/* Replies to SENTINEL REPLICAS, with an error if this node can't serve. node-redis keeps to the
+ * first sentinel that answers all its questions, even if that one calls the master down. Of those
+ * questions, this is the one whose answer no client needs. */
 static enum handled write_replicas(struct request *request)
 {
     if (request->services->contact.is_cut_off)

@@ -1,5 +1,5 @@
-/* ESTATUS: the supervisor's reports, for the command line of another machine. Only the supervisor
- * knows all that is wrong with a node, so netd's own view wouldn't do.
+/* Handles ESTATUS, which passes the supervisor's status reports to the command line of another
+ * machine. Only the supervisor knows all that is wrong with a node, so netd's own view wouldn't do.
  *
  * The two kinds of report, NODE and CLUSTER, each have at most one question to the supervisor in
  * flight. Its reply answers all requests that wait by then, so clients can't crowd the operator

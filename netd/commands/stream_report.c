@@ -1,6 +1,11 @@
 /* Gathers XINFO STREAM FULL with one question at a time: the stream's ends, its events, its groups,
  * and then the pending events of each group and of each consumer that has some. So the reply is no
- * snapshot: the stream and its groups may change in between. */
+ * snapshot: the stream and its groups may change in between.
+ *
+ * Each step is a callback that takes a bucket's reply and sends the next request, in the order of
+ * this file. A *pending* event is one that a consumer group has delivered and that isn't
+ * acknowledged. The reply is built in memory, and is refused once it exceeds
+ * network.reply_bytes. */
 #include "netd/commands/stream_report.h"
 
 #include <stdlib.h>
@@ -311,7 +316,7 @@ static bool fits(struct group_work *work)
     return false;
 }
 
-/* The id of the last one of a stream's first `count` events. */
+/* Writes the id of the last one of a stream's first `count` events, or 0-0. */
 static void write_last_id(struct buf *out, const char *name, uint64_t count)
 {
     resp_bulk_str(out, name);

@@ -119,7 +119,8 @@ void command_print_unknown(struct buf *error, const struct resp_arg *arguments, 
         buf_printf(error, "(%s)", advice);
 }
 
-/* All further commands of Redis and its modules are for other data types. */
+/* Returns the advice for a command, or NULL if Redis doesn't have it either. All commands of Redis
+ * and its modules that `known` lacks are for other data types. */
 static const char *advice_for(struct span name)
 {
     for (unsigned i = 0; i < sizeof known / sizeof known[0]; i++)

@@ -8,7 +8,10 @@
  * 2. A link may pass hellos and lose large packets, so it is tested by a *probe*, a large frame.
  *    After BREAKS_TO_AVOID broken direct sessions in a row, a detour is tried first.
  * 3. A detour ends when both nodes have made a new connection and its probe has arrived. If the
- *    link soon fails again, the next detour lasts longer. */
+ *    link soon fails again, the next detour lasts longer.
+ *
+ * A *session* is the authenticated exchange between two netd processes, and opens with *hellos*. It
+ * carries *items*, which are messages, in frames. A *break* is the end of a direct session. */
 #include "netd/peers/detour.h"
 
 #include "netd/peers/internal.h"
@@ -55,13 +58,13 @@ static bool leads_to(const struct peer_node *third, const struct peer_node *node
     return detour_is_neighbour(third) && node_set_has(&third->neighbours, node->node);
 }
 
-/* A probe has arrived by then, or its connection is lost. */
+/* Returns the time within which a probe arrives, unless its connection is lost. */
 static uint64_t probe_ms(const struct peer_node *node)
 {
     return max_u64(node->peers->config->heartbeat.timeout_ms, PROBE_MS_MIN);
 }
 
-/* The direct session that began last hasn't shown yet that it lasts. */
+/* Whether the last direct session is too recent to have shown that it lasts. */
 static bool is_young(const struct peer_node *node, uint64_t now_ms)
 {
     return node->detour.direct_ms != 0 && now_ms < node->detour.direct_ms + 2 * probe_ms(node);
@@ -129,6 +132,8 @@ static void post(struct peer_node *neighbour, const struct msg_detour *detour)
 
 /* --- frames in --- */
 
+/* Forwards a detour's frame, or confirms it if it is for this node. Returns whether the caller must
+ * process the frame. */
 bool detour_take(struct peer_node *neighbour, const struct msg_detour *detour)
 {
     struct peers *peers = neighbour->peers;
@@ -254,6 +259,7 @@ void detour_on_connection(struct peer_node *node)
     node->gossip_due |= node->alive && node->detour.through != NULL;
 }
 
+/* Chooses the way. Returns the reason if a session must end, and otherwise NULL. */
 const char *detour_tick(struct peer_node *node, uint64_t now_ms)
 {
     struct detour *detour = &node->detour;

@@ -68,7 +68,8 @@ void join_ask(const struct config *config, const struct log *log, struct msg_joi
     buf_release(&asking.why);
 }
 
-/* An older program refuses the request, which also proves that it runs. */
+/* Finds out who is at an address. An older program refuses the request, which also proves that it
+ * runs. */
 enum presence join_probe(const struct config *config, const struct config_peer *peer,
                          uint64_t *ret_node)
 {

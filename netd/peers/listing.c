@@ -3,7 +3,13 @@
  *
  * Each node is dialled by one name. The other entries of network.peers are seeds, which are asked
  * who they are while a member is missing. One seed reunites a cluster whose addresses have all
- * changed: the hellos tell it where the other nodes are, and it spreads that in the list. */
+ * changed: the hellos tell it where the other nodes are, and it spreads that in the list.
+ *
+ * The list is the *roster*. Its entry for a node has a version, an address, and the number of the
+ * node's data directory. A *hello* opens a session, and tells the sender's directory, its
+ * addresses, and in `listed` the version of its own entry plus 1. A node is *displaced* if the list
+ * has another directory under its index, and its hello is then refused. An address at which a node
+ * was *heard* is a further one to dial. */
 #include "common/address.h"
 #include "common/assert.h"
 #include "common/config_keys.h"
@@ -53,6 +59,7 @@ void peers_take_nodes(struct peers *peers)
         describe_self(peers, own);
 }
 
+/* Returns the state of the node with this index, and creates it at the first use. */
 static struct peer_node *place_of(struct peers *peers, uint32_t index)
 {
     struct peer_node *node = &peers->nodes[index];
@@ -99,7 +106,7 @@ static void name_node(struct peer_node *node, const struct roster_entry *entry)
         peer_wire_redial(peers->wire, node->node);
 }
 
-/* network.peers has the bootstrapped nodes, in the order of their indexes. */
+/* Whether network.peers has all bootstrapped nodes, in the order of their indexes. */
 static bool names_all_nodes(const struct config *config)
 {
     return !config_joins(config) && config->node.count > 1 &&
@@ -185,6 +192,7 @@ bool peers_is_displaced(const struct peers *peers, uint32_t node, uint64_t liste
     return entry != NULL && entry->directory != directory && listed <= entry->version + 1;
 }
 
+/* Decides whether a frame's sender may have a session, and learns its addresses from a hello. */
 enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
                                const struct peer_head *head, struct span frame)
 {
@@ -210,8 +218,9 @@ enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
     return PEER_OK;
 }
 
-/* A machine with several IPs may listen on another one than it dials from. Behind NAT, only the
- * latter may be reachable. */
+/* Notes both the IP that a hello came from and the address that it names. A machine with several
+ * IPs may listen on another one than it dials from. Behind NAT, only the latter may be
+ * reachable. */
 static void take_addresses(struct peer_node *node, const struct peer_source *source,
                            const struct msg_peer_hello *hello)
 {
@@ -239,8 +248,9 @@ static bool read_message(struct buf *scratch, const struct peer_head *head, stru
            msg_unpack(&body, ret_msg) == ERR_OK;
 }
 
-/* The check waits until both nodes have the same list, because a new version of a stale entry could
- * undo a removal. A host name is replaced only by another name: DNS may just be late. */
+/* Reports a node as moved if it was reached at another address than the list has. The check waits
+ * until both nodes have the same list, because a new version of a stale entry could undo a removal.
+ * A host name is replaced only by another name: DNS may just be late. */
 void peers_check_address(struct peer_node *node)
 {
     const struct peers *peers = node->peers;

@@ -5,7 +5,11 @@
  * secret it uses. Both sides derive the key from that secret and the whole identity, so a finished
  * handshake proves the secret and both node numbers. The listener finds a key only for an identity
  * that it would print the same way. A connection counts as open only if the handshake has used that
- * key, and its traffic key is renewed after key_bytes_max bytes. */
+ * key, and its traffic key is renewed after key_bytes_max bytes.
+ *
+ * Two values of TO name no node. PEER_ANY is dialled by a node that wants to join. PEER_WHO asks
+ * who is at an address, and the listener replies with its number. peer_tls_take decrypts what has
+ * arrived, and peer_tls_give encrypts what is to be sent. */
 #include "netd/peers/tls.h"
 
 #include <openssl/core_names.h>
@@ -124,7 +128,7 @@ unsigned peer_tls_secrets(const struct peer_tls_keys *keys)
     return keys->count;
 }
 
-/* HKDF-SHA256 of the secret, for `label` NUL `context`. */
+/* Derives a key from the secret by HKDF-SHA256, with the info `label` NUL `context`. */
 static void derive(const struct peer_tls_keys *keys, struct span secret, const char *label,
                    struct span context, uint8_t ret_key[static KEY_BYTES])
 {
@@ -152,7 +156,7 @@ static void print_identity(const struct secret *secret, uint32_t from, uint32_t 
     snprintf(text, IDENTITY_LEN, "sierradb 1 %s %u %u", secret->mark, from, to);
 }
 
-/* The key of an identity, as OpenSSL wants it. */
+/* Derives an identity's key, and wraps it in a session, as OpenSSL wants a pre-shared key. */
 static SSL_SESSION *make_key(const struct peer_tls *tls, const struct secret *secret,
                              const char *identity)
 {

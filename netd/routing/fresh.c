@@ -119,6 +119,9 @@ static struct span id_name(const struct uuid *id)
 
 /* --- reads --- */
 
+/* Queues a read. It is *bound*, that is, subject to the rules above, unless its consistency is
+ * `any`, the node has no others (`origin` is 0), it goes to the leader anyway, or it continues a
+ * scan. */
 void fresh_add_read(struct route *route, struct call *call)
 {
     call->is_bound = call->consistency != CONSISTENCY_ANY && route->router->origin != 0 &&
@@ -189,7 +192,7 @@ static void admit(struct route *route, struct call *call)
     route_mark(route);
 }
 
-/* Returns true if the read must wait for the leader's word. */
+/* Returns true if the read must wait for a round. */
 static bool needs_round(const struct fresh *fresh, const struct call *call,
                         const struct subject *subject)
 {

@@ -117,7 +117,7 @@ static bool send_all(struct control_client *client, struct span bytes)
     return true;
 }
 
-/* The next whole message; a view into client->in. */
+/* Waits for the next whole message, and returns a view into client->in. */
 static bool receive(struct control_client *client, uint64_t until_ms, struct span *ret_message)
 {
     buf_consume(&client->in, client->in_used);

@@ -9,7 +9,12 @@
  * 6. The chosen backups reach the position of --until.
  * 7. The chosen backups match their checksums. This is last, because it reads all their files.
  *
- * The first demand that fails is explained on stderr. */
+ * The first demand that fails is explained on stderr.
+ *
+ * A *source* is one of the backups to restore from. It is *unpacked* if it was just downloaded from
+ * the archive, and then its checksums aren't checked. --truncate gives up a bucket's log after its
+ * first corruption, and --accept-loss only its corrupt events. To *divide* is to restore into more
+ * buckets. `member` is NULL if the data is for a single node that doesn't run. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,5 @@
-/* Reads the `$deletions` streams of all partitions as one list, oldest first.
+/* Reads the `$deletions` streams of all partitions as one list, oldest first, for `sierradb
+ * deletions`. Each partition has such a stream, whose events record its deletions.
  *
  * Each partition's stream is read in pages with ESCAN, and the heads of the pages are merged by
  * time, so memory stays bounded. A corrupt event fails its whole page. The page's first event is
@@ -148,7 +149,7 @@ static void keep_page(struct deletion_log *log, uint32_t partition, struct span 
     buf_release(&why);
 }
 
-/* The event at hand is corrupt. Only the stream's last version tells whether others follow. */
+/* Skips the corrupt event at `from`. Only the stream's last version tells whether others follow. */
 static void pass_over(struct deletion_log *log, uint32_t partition, struct span error)
 {
     struct partition_log *own = &log->partitions[partition];
@@ -205,7 +206,7 @@ static void give_up(struct deletion_log *log, uint32_t partition, struct span wh
     tell(log, &text, why);
 }
 
-/* Releases the text. */
+/* Reports a gap in the list on stderr, and releases the text. */
 static void tell(struct deletion_log *log, struct buf *text, struct span why)
 {
     buf_printf(text, ": ");

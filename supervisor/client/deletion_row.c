@@ -77,7 +77,8 @@ static void add_command(json_t *row)
     buf_release(&text);
 }
 
-/* A name may have characters that mean something in a pattern, and a partition key before it. */
+/* Whether --stream selects this stream. Its name may contain wildcard characters, and have a
+ * partition key before it, so several forms are compared. */
 static bool is_named(const json_t *stream, const char *pattern)
 {
     const struct span text = text_of(stream, "stream");

@@ -74,7 +74,8 @@ int deletions_run(const struct options *options)
     return done ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
-/* The node knows how many buckets there are: its command line may have said so. */
+/* Fetches the cluster's report. The number of buckets is taken from it too, because the node's
+ * command line may have set that. */
 static bool ask_replicas(struct table *table)
 {
     struct connection *connection = &table->search->connection;
@@ -166,8 +167,9 @@ static void print_held(struct table *table)
     buf_release(&text);
 }
 
-/* Where a deleted stream has events again, a copy or a restored node may have them, too, and
- * another DEL would erase them. So a DEL stays one only if its stream is known to be empty. */
+/* Bounds the rows' repeated DELs by versions. Where a deleted stream has events again, a copy or a
+ * restored node may have them, too, and another DEL would erase them. So a DEL stays one only if
+ * its stream is known to be empty. */
 static void bound_repeats(struct table *table)
 {
     struct resp_client *client = &table->search->connection.client;
@@ -199,7 +201,8 @@ static bool is_del(const json_t *row)
            json_object_get(row, "erased_below") != NULL;
 }
 
-/* The row has `max_len` if the DEL has ended a retention. */
+/* Replaces a row's DEL by an erasure of the same versions. The row has `max_len` if the DEL has
+ * also ended a retention setting. */
 static void bound_repeat(json_t *row)
 {
     const struct span stream = text_of(row, "stream");

@@ -88,7 +88,8 @@ static bool find_id(struct search *search, const char *text)
     return true;
 }
 
-/* Any other answer than a version means that the text is no stream's name. */
+/* Prints a hint if the text is a stream's name, which it is only if ESVER replies with a
+ * version. */
 static void tell_of_stream(struct search *search, const char *text)
 {
     struct resp_client *client = &search->connection.client;
@@ -114,7 +115,8 @@ static void tell_of_stream(struct search *search, const char *text)
     buf_release(&command);
 }
 
-/* Only a hint, so one page is enough. An error means that the text can't be a tag. */
+/* Prints a hint if the text is a tag. For a hint, one page is enough. An error means that the text
+ * can't be a tag. */
 static void tell_of_tag(struct search *search, const char *text)
 {
     const struct span words[] = {span_str("ESTREAMS"), span_str("0"),     span_str("TAGS"),

@@ -1,7 +1,11 @@
 /* The part that the `sierradb groups` commands share: it takes KEY and GROUP from the command line,
  * sends requests about that group, and walks its pending or parked events in pages of XPENDING. A
  * failed request is reported on stderr, and Redis's several errors for a missing group become one
- * message. */
+ * message.
+ *
+ * A consumer group is named by the key that it reads and its name. A *pending* event is delivered
+ * but not acknowledged, and a *parked* one is a dead letter, which XPENDING lists under the
+ * pseudo-consumer GROUP_PARKED. `least` and `most` bound the command's further arguments. */
 #include "supervisor/client/group_target.h"
 
 #include <stdio.h>
@@ -142,7 +146,8 @@ void group_put_cell(struct table *table, unsigned column, struct span text)
     buf_release(&visible);
 }
 
-/* Redis has several texts for it, and one of them advises MKSTREAM. */
+/* Whether the error means that the group is missing. Redis has several texts for that, and one of
+ * them advises MKSTREAM. */
 static bool means_missing(struct span error)
 {
     static const char *const begins[] = {"NOGROUP ", "ERR no such key",

@@ -3,7 +3,10 @@
  *
  * `retry` and `skip` first list the parked events, and change nothing unless every id that was
  * given is among them, so that they don't take an event from a worker. `rewind` refuses a number
- * that could mean several things, because a start that is too late would skip events. */
+ * that could mean several things, because a start that is too late would skip events.
+ *
+ * A consumer group *parks* an event that has failed for good, as a dead letter. `retry` releases it
+ * for another delivery, and `skip` acknowledges it. `rewind` moves the group's start. */
 #include "supervisor/client/groups.h"
 
 #include <limits.h>
@@ -190,8 +193,9 @@ static bool parse_start(const char *text, struct start *ret_start)
     return true;
 }
 
-/* A smaller number may be meant as a year, a count or Unix seconds. As a version beyond the
- * stream's end, it would make the group skip events that are yet to come. */
+/* Whether the text is an id such as 17-1, or a bare number from TIME_MS_MIN on. A smaller number
+ * may be meant as a year, a count or Unix seconds. As a version beyond the stream's end, it would
+ * make the group skip events that are yet to come. */
 static bool is_id(const char *text)
 {
     static const char digits[] = "0123456789";

@@ -1,7 +1,8 @@
-/* The part that the commands which search and list share. It turns the options --event, --tag,
- * --since and --until into arguments, sends a command with its cursor until the cursor is 0 or
- * there are enough rows, and passes each row to the caller. Output is flushed after each page, and
- * a slow search shows its progress on a terminal. */
+/* Shared by the subcommands of `sierradb` that search and list, such as `find`, `streams` and
+ * `events`. It connects to a node as a client, and turns the options --event, --tag, --since and
+ * --until into arguments. search_run sends a command with its cursor until the cursor is 0 or there
+ * are enough rows, and passes each row to the caller. Output is flushed after each page, and a slow
+ * search shows its progress on a terminal. */
 #include "supervisor/client/search.h"
 
 #include <errno.h>
@@ -229,7 +230,7 @@ void search_flush(struct search *search)
     }
 }
 
-/* percent: UINT64_MAX where nobody knows it. */
+/* Shows the share that is searched, or the number of rows if `percent` is UINT64_MAX. */
 static void show_progress(struct search *search, uint64_t percent)
 {
     if (!search->shows_progress || clock_wall_ms() - search->begun_ms < QUIET_MS)

@@ -121,7 +121,8 @@ static bool list_by_name(struct streams *streams)
     return done;
 }
 
-/* SCAN compares a name together with the partition key that may stand before it. */
+/* Puts `*` before the pattern, because SCAN compares a name together with the partition key that
+ * may stand before it. take_matching then applies the exact pattern. */
 static void add_any_key(struct search *search, const char *pattern)
 {
     struct buf wider = {0};
@@ -223,8 +224,8 @@ static bool print_some(struct search *search, struct span *const names[], size_t
     return done;
 }
 
-/* The name stands last, so that no terminal is too narrow for it. length: 0 where XLEN was refused.
- */
+/* Prints a row. The name stands last, so that no terminal is too narrow for it. `length` is 0 if
+ * XLEN was refused, and the version then stands in for it. */
 static void print(struct search *search, const struct span row[SEARCH_VALUES_MAX], uint64_t length)
 {
     struct buf *out = &search->out;

@@ -2,7 +2,11 @@
  *
  * Hashes and disk ids are strings of hexadecimal digits, and positions of decimal ones, because
  * many readers of JSON can't hold 64 bits. A user's bytes that aren't UTF-8 become
- * {"hex":"ff00"}. */
+ * {"hex":"ff00"}.
+ *
+ * The code that reads the files calls `put` for each named value of a line and then `end`, whose
+ * layout only the text printer uses. Changes of consumer groups and index files are described here
+ * directly. A function that returns an int returns the exit status. */
 #include "supervisor/files/dump_json.h"
 
 #include <jansson.h>
@@ -33,7 +37,7 @@ const struct dump_printer dump_json_printer = {
 
 /* --- values --- */
 
-/* {"hex":"ff00"} where they aren't UTF-8. */
+/* Returns the bytes as a string, or as {"hex":"ff00"} if they aren't UTF-8. */
 static json_t *value_of(struct span bytes)
 {
     json_t *value = json_stringn(bytes.len > 0 ? (const char *)bytes.ptr : "", bytes.len);
@@ -55,7 +59,7 @@ static json_t *tags_of(struct span tags)
     return list;
 }
 
-/* NULL: it is left out. */
+/* Converts a value to JSON. Returns NULL if it is to be left out. */
 static json_t *json_of(struct dump_value value)
 {
     char uuid[UUID_TEXT_LEN];

@@ -3,7 +3,11 @@
  *
  * Each function puts named values into a line, and ends it with a layout (dump_line.h). JSON shows
  * the values, and text fills them into the layout, where {key} is a value, [key:...] is left out if
- * that value is empty, and {*} stands for all others. */
+ * that value is empty, and {*} stands for all others.
+ *
+ * A *prepare* is a bucket's part of a transaction over several partition keys, and *holds*, or
+ * locks, its keys until it is *settled* by a commit or an abort. The file `holds` lists the open
+ * prepares. An *emptied* prepare has lost its keys and acknowledgements. */
 #include "supervisor/files/dump_prepares.h"
 
 #include "proto/extensions.h"

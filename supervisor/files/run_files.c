@@ -3,7 +3,12 @@
  * A run is derived from sealed segments, and may hold copies of their events. A file is corrupt if
  * it fails its own checks, and *outdated* if it still has the content of an event that the log has
  * emptied. A running node may rewrite or remove a file meanwhile, so a failed check is repeated,
- * and a missing file is no problem. */
+ * and a missing file is no problem.
+ *
+ * A run sorts the events of several segments by stream, as in an LSM tree. A *slice* is one
+ * stream's record in it, whose items are copies of events or only their addresses. An event is
+ * *emptied* when compaction has removed its erased content from the log; the caller collects those
+ * beforehand, as rising ranges of sequences for each partition. */
 #include "supervisor/files/run_files.h"
 
 #include <inttypes.h>
@@ -86,8 +91,9 @@ static void verify_name(void *ctx, const char *name)
         verifying->on_wrong(verifying->ctx, name, err == ERR_CHANGED);
 }
 
-/* Compaction takes content out of the runs first, and the log was read before them. So ERR_CHANGED
- * proves that the file is from before a compaction. */
+/* Returns ERR_CHANGED if the run has the content of an emptied event. Compaction takes content out
+ * of the runs first, and the log was read before them. So that proves that the file is from before
+ * a compaction. */
 static enum err check_content(const struct verifying *verifying, const struct run_file *file)
 {
     struct run_reader reader = {0};

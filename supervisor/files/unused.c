@@ -21,7 +21,7 @@
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
 
-/* Sets the bool at ctx if the record is one of use. */
+/* Sets the bool at ctx if the record shows that the log was used. */
 typedef void on_record_fn(void *ctx, uint64_t offset, const struct wal_record *record);
 
 static enum err open_unused(const struct config *config, struct meta **ret_meta, struct buf *error);
@@ -74,6 +74,8 @@ enum err unused_clear_eventless(const char *dir, struct buf *error)
     return err;
 }
 
+/* Reads meta.json if the configuration is for a cluster, and the directory is that of an unused
+ * single node. Returns ERR_CONFIG if that node has data, and ERR_NOTFOUND in all other cases. */
 static enum err open_unused(const struct config *config, struct meta **ret_meta, struct buf *error)
 {
     struct meta *meta;
@@ -138,8 +140,8 @@ static void find_data(void *ctx, uint64_t offset, const struct wal_record *recor
     *(bool *)ctx |= entry_traits(record->kind).is_data;
 }
 
-/* meta.json first forgets the logs, so that their absence isn't a loss, and goes last: buckets
- * without it would be refused. */
+/* Removes the node's data. meta.json first forgets the logs, so that their absence isn't taken for
+ * a loss. It is itself removed last, because a start refuses buckets without it. */
 static enum err clear(struct meta *meta, struct buf *error)
 {
     char buckets[PATH_MAX], file[PATH_MAX];

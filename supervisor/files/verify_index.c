@@ -1,7 +1,7 @@
 /* Checks for `sierradb verify` that a segment's index leads to an event of the log: by its id, by
- * its stream and version, by its partition and sequence, and by each of its terms, such as its
- * tags. A summary covers several segments, and only has to know these keys. Here `position` is the
- * event's place in its segment. */
+ * its stream and version, by its partition and sequence, and by each of its *terms*, the hashes of
+ * its tags and type. Here `position` is the event's offset in its segment's file. A *summary*
+ * covers the indexes of several segments, and only has to know the event's id, stream and terms. */
 #include "supervisor/files/verify_index.h"
 
 #include "bucketd/core/index/terms.h"
@@ -15,6 +15,7 @@ static struct event_terms terms_of(const struct term_space *space, const struct 
                                                           .event_tags = event->tags});
 }
 
+/* Returns the name of a lookup that fails, or NULL if all find the event. */
 const char *verify_index_misses(struct index *index, const struct format_salt *salt,
                                 const struct event_view *event, uint32_t position)
 {
@@ -66,6 +67,7 @@ static void ignore_line(void *ctx, const struct index_line *line)
     (void)line;
 }
 
+/* Reads a summary's whole file, to find corruption in the pages that no lookup has touched. */
 enum err verify_summary_pages(struct disk *disk, uint64_t first, uint64_t disk_id)
 {
     char path[INDEX_SUMMARY_PATH];

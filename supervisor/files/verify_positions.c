@@ -5,7 +5,11 @@
  *    unless the event was inherited from a divided bucket.
  * 3. Positions rise.
  * 4. A position is above every position and *bound* of earlier terms. A bound is an entry by which
- *    a leader records how far it may have promised to store nothing. */
+ *    a leader records how far it may have promised to store nothing.
+ *
+ * A *position* is an event's place in the order of all buckets' events: a time in nanoseconds,
+ * which is divided into *ticks*. A term is Raft's. The bound POSITION_OLD_END marks a term whose
+ * events are inherited. `floor` is the highest position or bound when the present term began. */
 #include "supervisor/files/verify_positions.h"
 
 void verify_positions_on_entry(struct verify_positions *positions, uint64_t term, uint64_t bound)

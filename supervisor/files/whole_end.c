@@ -1,4 +1,5 @@
-/* Finds how far the newest segment is intact while a node may be writing to it.
+/* Finds how far a bucket's newest log segment is intact, for a tool that reads it while a node may
+ * be writing to it.
  *
  * A write that is on its way to the disk looks like a corrupt one, but not for long. So if the scan
  * ends in a torn batch, it is repeated after WRITE_S. The segment counts as damaged only if it is

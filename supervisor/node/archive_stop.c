@@ -1,4 +1,8 @@
-/* The supervisor's part of a stop with an archive; archived/core/stop.c has the algorithm.
+/* The supervisor's part in stopping a node that has an archive. The process archived does the last
+ * uploads, and reports its progress here (archived/core/stop.c has that algorithm). A *position* is
+ * an event's place in the global order, and the *cut* is the position up to which the archive has
+ * all buckets' events. children[0] is netd, and the others are buckets; a *released* one has given
+ * up its replica.
  *
  * A stopping node wants the archive to reach a consistent cut after its last event. The supervisor
  * passes on the position that other stopping nodes wait for, and stops netd's intake if the whole
@@ -57,7 +61,8 @@ uint64_t archive_last_position(const struct node *node, uint64_t req_id)
     return position;
 }
 
-/* A bucket reads this request just before the one to stop, after which it takes no append. */
+/* Asks each bucket for its last position. A bucket reads this request just before the one to stop,
+ * after which it takes no append. */
 void archive_stop_ask_last(struct node *node)
 {
     const struct msg_stats_req request = {.req_id = ++node->stats_req_id};
@@ -70,7 +75,8 @@ void archive_stop_ask_last(struct node *node)
     }
 }
 
-/* The counters of a process are forgotten when it exits. */
+/* Keeps a bucket's last position, because the counters of a process are forgotten when it exits. A
+ * bucket whose events have no positions counts as 1. */
 void archive_stop_on_stats(const struct node *node, struct node_child *child)
 {
     const struct rec_bucketd_state *state = &child->stats.bucket;

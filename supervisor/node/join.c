@@ -48,6 +48,8 @@ enum err join_cluster(struct node *node, struct buf *error)
     return err;
 }
 
+/* Returns the section's `count` if the operator has set it, and otherwise 0, which the cluster
+ * doesn't compare with its own. */
 static uint64_t given(const struct config *config, const char *section, uint32_t count)
 {
     return config_where_of(config, section, "count") != NULL ? count : 0;
@@ -99,7 +101,7 @@ static void run_netd(struct node *node, const struct msg_join_req *request, stru
     buf_release(&attached);
 }
 
-/* The loop ends with it, and the answer tells the rest. */
+/* Does nothing: the event loop ends when netd exits, and the reply tells the rest. */
 static void on_netd_exit(void *ctx, const char *how, bool again)
 {
     (void)ctx;

@@ -62,8 +62,8 @@ void original_warn(const struct config *config)
         warn_of_dir(config, CONTAINER_DIR);
 }
 
-/* Either may be missing: its older versions have no meta.json, and a log may be unwritten or lost.
- */
+/* Whether the directory has the original's meta.json or segment. Either may be missing: its older
+ * versions have no meta.json, and a log may be unwritten or lost. */
 static bool has_data(const char *dir)
 {
     return has_its_meta(dir) || has_its_segment(dir);
@@ -79,7 +79,7 @@ static bool has_its_meta(const char *dir)
     return found;
 }
 
-/* The folders have the same names as ours. */
+/* Looks at each bucket's first segment. The original's folders have the same names as ours. */
 static bool has_its_segment(const char *dir)
 {
     char path[PATH_MAX];
@@ -110,7 +110,8 @@ static bool begins_with_magic(const char *path)
            (memcmp(magic, "EVTS", sizeof magic) == 0 || memcmp(magic, "STVE", sizeof magic) == 0);
 }
 
-/* SIERRA_DIR, SIERRA_BUCKET.COUNT. Other programs may have the prefix, too, so only keys count. */
+/* Warns of a variable such as SIERRA_DIR or SIERRA_BUCKET.COUNT. Other programs may use the prefix
+ * too, so only the names of configuration keys count. */
 static void warn_of_variable(const char *assignment)
 {
     char ours[128];

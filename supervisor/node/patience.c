@@ -1,4 +1,5 @@
-/* Tells a process that is busy from one that hangs, while it owes an answer. The module is pure.
+/* Lets the supervisor tell a child process that is busy from one that hangs, while the child owes
+ * it a reply. The file does no I/O itself.
  *
  * Once a second, the caller passes what the process has done. Any I/O call, or a wait for a disk,
  * resets its idle time, so a long recovery is never taken for a hang. A process that only computes

@@ -2,7 +2,12 @@
  * the worst case: the lowest archived position, the longest lag, and every error.
  *
  * An error of the archive doesn't count as a problem of the cluster, because a rolling restart that
- * waits for "nothing is wrong" may be what repairs it. */
+ * waits for "nothing is wrong" may be what repairs it.
+ *
+ * A *note* is a node's report on the buckets that it *ships*, or uploads. A bucket's position is
+ * the point in the global order up to which the archive has its events, so the lowest one is the
+ * *cut* that a restore would reach. The *recovery point* is the time up to which that has all
+ * events. To *scrub* is to read the uploaded objects back. */
 #include "supervisor/operator/archive_json.h"
 
 #include <inttypes.h>
@@ -35,7 +40,7 @@ static void add_error(struct summary *summary, const char *name, struct span tex
                               json_sprintf("%s%.*s", name, (int)text.len, (const char *)text.ptr));
 }
 
-/* Each node tells the figure of the whole cluster, so the first one counts. */
+/* Each node reports the recovery point of the whole cluster, so the first one counts. */
 static void take_recovery(struct summary *summary, const struct rec_archive_note *note)
 {
     if (summary->recovery != RECOVERY_UNTOLD)

@@ -23,7 +23,7 @@
 
 #define POLL_US        200000U
 #define PROGRESS_POLLS 25U
-/* A netd that is started again is back sooner. */
+/* The wait fails after this many polls without a reply. A restarted netd is back sooner. */
 #define SILENT_POLLS_MAX 50U
 #define HOST_LEN         256U
 #define PEER_LEN         (HOST_LEN + ADDRESS_TEXT_LEN)
@@ -132,7 +132,7 @@ static void print_word(struct span text)
     printf("%s", quoted ? "'" : "");
 }
 
-/* Where another machine reaches this node. Returns the port. */
+/* Writes the address at which another machine reaches this node, and returns its port. */
 static uint16_t find_address(const struct msg_change_reply *reply, char address[PEER_LEN])
 {
     char host[HOST_LEN] = "";

@@ -115,7 +115,8 @@ void group_print_arguments(struct span key, struct span name, struct buf *out)
     print_shell_word(name, out);
 }
 
-/* Takes `end` off, too. Without one, the result is the whole text. */
+/* Takes the text before `end` off the front, and `end` too. Without one, it takes the whole
+ * text. */
 static struct span take_until(struct span *text, char end)
 {
     const uint8_t *found = text->len > 0 ? memchr(text->ptr, end, text->len) : NULL;

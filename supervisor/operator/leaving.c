@@ -4,7 +4,11 @@
  * A live node is empty once it has told what it holds, and no replica is listed on it. An
  * unreachable one is empty only if none has been listed for LEAVING_AWAY_MS, all replicas that stay
  * are known, and none is moving. Missing news never counts as empty, because a netd that has just
- * started has heard of no replica yet. */
+ * started has heard of no replica yet.
+ *
+ * The caller passes each new report. `moves` counts the node's replicas that are being replaced,
+ * and `stays` those that no other node can take. `unheard` is the index plus 1 of a node whose
+ * replica isn't known yet, and `taken_back` says that the removal was undone. */
 #include "supervisor/operator/leaving.h"
 
 void leaving_look(struct leaving *leaving, const struct msg_cluster_reply *reply, uint64_t now_ms)
@@ -30,8 +34,8 @@ void leaving_look(struct leaving *leaving, const struct msg_cluster_reply *reply
     bool none_known = now.moves + now.stays == 0;
     now.empty = now.alive && has_told && none_known;
 
-    /* A node that is away can't say what it holds. Nothing of it counts when all wanted copies
-     * are known to vote. */
+    /* An unreachable node can't say what it holds. Its replicas don't matter once all that should
+     * stay are known to vote. */
     now.missed = !now.alive && none_known;
     now.missed_ms = leaving->missed ? leaving->missed_ms : now_ms;
     if (now.missed && now_ms - now.missed_ms >= LEAVING_AWAY_MS) {

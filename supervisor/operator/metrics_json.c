@@ -10,7 +10,8 @@
 static void print_value(struct span line, struct span type, struct buf *out);
 static void print_labels(struct span labels, struct buf *out);
 
-/* Takes what stands before this byte off the text, and the byte; all of it where there is none. */
+/* Takes the text before this byte off the front, and the byte too. Without one, it takes the whole
+ * text. */
 static struct span take_until(struct span *text, char byte)
 {
     const uint8_t *found = text->len > 0 ? memchr(text->ptr, byte, text->len) : NULL;
@@ -36,7 +37,7 @@ void metrics_json_print(struct span text, struct buf *out)
     }
 }
 
-/* name{label="text",le="0.5"} 17 */
+/* Converts one line, such as name{label="text",le="0.5"} 17. */
 static void print_value(struct span line, struct span type, struct buf *out)
 {
     const uint8_t *space = memrchr(line.ptr, ' ', line.len);
@@ -53,7 +54,7 @@ static void print_value(struct span line, struct span type, struct buf *out)
     buf_printf(out, "},\"value\":%.*s}\n", (int)value.len, (const char *)value.ptr);
 }
 
-/* labels: behind the opening brace. */
+/* Converts the labels, which begin after the opening brace. */
 static void print_labels(struct span labels, struct buf *out)
 {
     struct buf text = {0};

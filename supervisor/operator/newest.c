@@ -3,7 +3,11 @@
  * Each source is scanned backwards in pages that have only numbers and times, and the pages are
  * merged by time until enough events are found. A source's own events keep their order, whatever
  * their timestamps are. newest_read then fetches the chosen events, oldest first, and skips any
- * that was deleted meanwhile. */
+ * that was deleted meanwhile.
+ *
+ * A `position` here is an event's number in its source: a version, a sequence, or a position if the
+ * source is the global order. If the selection is `of_all`, the server applies its filter;
+ * otherwise the sources are named streams, which are filtered here. */
 #include "supervisor/operator/newest.h"
 
 #include <stdio.h>
@@ -61,7 +65,7 @@ static enum err read_next(struct newest *newest, struct resp_client *client, uns
                           void (*take)(void *ctx, const struct span values[]), void *ctx,
                           struct buf *why);
 
-/* --- Which ones they are --- */
+/* --- Finding the events --- */
 
 enum err newest_find(struct newest *newest, struct resp_client *client,
                      const struct sources *sources, uint64_t wanted, unsigned seconds_max,
@@ -232,7 +236,7 @@ static uint64_t key_of(const struct page *page)
     return UINT64_MAX - page->entries[page->at].timestamp_ms;
 }
 
-/* --- What they are --- */
+/* --- Reading them --- */
 
 enum err newest_read(struct newest *newest, struct resp_client *client,
                      const struct sources *sources, const char *const fields[],

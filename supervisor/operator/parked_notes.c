@@ -59,7 +59,7 @@ void parked_notes_print(const json_t *status, unsigned columns, struct buf *out)
                    count - NOTES_MAX, count == NOTES_MAX + 1 ? "group has" : "groups have");
 }
 
-/* part: "KEY,NAME lag pending parked ...", of one bucket. */
+/* Adds one bucket's part of a group, which has the form "KEY,NAME lag pending parked ...". */
 static void add_part(json_t *groups, json_t *by_label, struct span part)
 {
     const uint8_t *comma = memchr(part.ptr, ',', part.len);

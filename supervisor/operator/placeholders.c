@@ -4,7 +4,10 @@
  * that the later events keep their sequences and checkpoints stay valid. It must come directly
  * after the line before it in its partition. So this file tracks, for each partition, where the
  * imported lines end and where the store ended. If the store has gone on further, the placeholder
- * is only looked up, and counts as left out unless an earlier run has stored it. */
+ * is only looked up, and counts as left out unless an earlier run has stored it.
+ *
+ * `$deletions` is the stream in which each partition records its deletions, so those records take
+ * up sequences too. A *line* is one exported event. */
 #include "supervisor/operator/placeholders.h"
 
 #include <stdlib.h>
@@ -14,8 +17,8 @@
 #include "proto/key.h"
 #include "proto/resp_reply.h"
 
-/* No stream gets so far. A retry is recognised before its version is checked, so an append with
- * this one only asks whether the event is stored. */
+/* No stream reaches this version. A retry is recognised before its version is checked, so an append
+ * with this version only asks whether the event is stored. */
 #define VERSION_NEVER (UINT64_MAX - 1)
 
 struct partition_ends {
@@ -83,7 +86,8 @@ bool placeholders_need_end(const struct placeholders *placeholders, uint32_t par
     return !placeholders->partitions[partition].is_asked;
 }
 
-/* After an error, nothing is known to be the end. */
+/* Takes the reply to EPSEQ, the partition's last sequence. After an error, no line counts as being
+ * at the end. */
 void placeholders_on_end(struct placeholders *placeholders, uint32_t partition, struct span reply)
 {
     struct partition_ends *ends = &placeholders->partitions[partition];
@@ -95,8 +99,8 @@ void placeholders_on_end(struct placeholders *placeholders, uint32_t partition, 
         ends->of_store = resp_text_number(last.text) + 1;
 }
 
-/* A deletion comes after the events that it deletes. So if it is the first line of its partition,
- * these lines continue an earlier copy. */
+/* Returns the placeholder for a line. A deletion comes after the events that it deletes. So if it
+ * is the first line of its partition, these lines continue an earlier copy. */
 struct event_line placeholders_adapt(const struct placeholders *placeholders, uint32_t partition,
                                      const struct event_line *line)
 {
@@ -109,7 +113,8 @@ struct event_line placeholders_adapt(const struct placeholders *placeholders, ui
                                .timestamp_ms = line->timestamp_ms};
 }
 
-/* Older nodes refuse it as invalid. */
+/* Takes the reply to a placeholder's append. Returns false after an error that may be temporary.
+ * Older nodes refuse a placeholder as invalid. */
 bool placeholders_on_reply(struct placeholders *placeholders, struct span reply)
 {
     static const char *const lasting[] = {"-WRONGVER ", "-INVALIDARG ", "-NOPERM ", "-EXISTS "};

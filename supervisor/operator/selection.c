@@ -166,7 +166,8 @@ static bool is_ordered_key(const char *text)
     return text[0] == '$' && key_parse(span_str(text), 1).kind == KEY_OF_GROUPS;
 }
 
-/* Backslashes stand for themselves where there is nothing that would need one: DOMAIN\ann. */
+/* Returns a copy of the name without its escapes. In a name without wildcard characters, such as
+ * DOMAIN\ann, backslashes stand for themselves. */
 static char *name_of(const char *text)
 {
     char *name = strdup(text), *to = name;

@@ -92,7 +92,9 @@ enum err sources_begin(struct sources *sources, struct resp_client *client, stru
     return err;
 }
 
-/* Unlike EPOSITION, this names an event that will come, also where none stores its position. */
+/* Sets the end of a source in the global order from its newest event. Unlike EPOSITION's result,
+ * that is the position of an event that will be delivered, even in a store whose events store
+ * none. */
 static enum err ask_newest(struct source *source, struct resp_client *client, struct buf *why)
 {
     char from[24] = "+";
@@ -238,7 +240,8 @@ uint32_t sources_add_from(const struct sources *sources, struct buf *command)
     return 2;
 }
 
-/* The server refuses a partition that is named with a position beyond its end. */
+/* Adds MAP with each source's start. The server refuses a partition that is named with a start
+ * beyond its end, so those that are still at the common start go by DEFAULT. */
 static uint32_t add_map(const struct sources *sources, struct buf *command)
 {
     struct buf start = {0};
@@ -264,9 +267,9 @@ static uint32_t add_map(const struct sources *sources, struct buf *command)
     return 1 + named;
 }
 
-/* The server knows a start for each name of a stream. Where two streams have one name, and only
- * their partition keys differ, it begins with the earlier one; sources_move() tells what was there.
- */
+/* Returns a source's start for MAP, which has one for each name of a stream. Where two streams
+ * differ only in their partition keys, both begin at the earlier start, and sources_move recognises
+ * the events that were printed already. */
 static uint64_t start_of(const struct sources *sources, const struct source *source)
 {
     uint64_t start = source->next;

@@ -1,5 +1,10 @@
-/* Asks a node's supervisor for a status, adds the notes, and prints it. With --wait it asks
- * repeatedly, each time on a new connection, because the node may start or restart meanwhile. */
+/* Runs `sierradb status` and `sierradb cluster status`. It asks a node's supervisor, through the
+ * control socket or with --connect through netd, turns the reply into JSON, and prints that as it
+ * is or as tables. It adds notes on consumer groups with parked events (dead letters).
+ *
+ * With --wait it asks repeatedly, each time on a new connection, because the node may start or
+ * restart meanwhile. The wait ends when the cluster is *settled*: it reports no problem, and no
+ * replica is moving. It may *linger* a little longer while leaders are about to move. */
 #include "supervisor/operator/status_run.h"
 
 #include <stdio.h>
@@ -19,7 +24,7 @@
 #include "supervisor/operator/status.h"
 #include "supervisor/operator/status_wait.h"
 
-/* A note isn't worth a longer wait. */
+/* The timeout for asking about consumer groups, whose note isn't worth a longer wait. */
 #define GROUPS_MS_MAX 1000
 
 #define EXIT_USAGE     2
@@ -170,7 +175,8 @@ static enum outcome poll_once(struct wait *wait, unsigned reply_ms_max)
     return OUTCOME_UNSETTLED;
 }
 
-/* ERR_AGAIN: the node may still start. An error leaves wait->reason empty if it was printed. */
+/* Connects anew. ERR_AGAIN means that the node may still start. An error leaves wait->reason empty
+ * if it was printed. */
 static enum err reconnect(struct wait *wait, unsigned reply_ms_max)
 {
     struct target *target = &wait->target;

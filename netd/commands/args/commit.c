@@ -2,7 +2,12 @@
  * time. A clause is an EVENT to append, or a *guard* that must hold: EXPECT, INTACT, UNLESS or ACK.
  *
  * The parser only checks the arguments, and its results are views into them. Events and guards are
- * numbered separately from 0, and an error names its clause by that number. */
+ * numbered separately from 0, and an error names its clause by that number.
+ *
+ * ECOMMIT is a transaction in one request. EXPECT demands a stream's version, and INTACT that
+ * nothing was erased from the stream since the read that returned its token. UNLESS demands that no
+ * event matches a query. ACK acknowledges a consumer group's delivery, which a *ticket* names. A
+ * guard's `length` is the version plus 1 for EXPECT, and the token's watermark for INTACT. */
 #include "netd/commands/args/commit.h"
 
 #include "netd/commands/args/groups.h"
@@ -91,6 +96,7 @@ static bool parse_clause(struct args *args, struct commit_parser *parser,
                : args_state_token(args, key->partition, &clause->guard.length);
 }
 
+/* Parses a stream's name. If it repeats the previous one, that result is reused. */
 static bool parse_stream(struct args *args, struct commit_parser *parser, struct key *ret_key)
 {
     struct key *last = &parser->last_stream;

@@ -43,7 +43,8 @@ bool args_is_trim_option(const struct args *args, const struct trim_args *trim)
            (text_is(word, "MAXLEN") || text_is(word, "MINID") || text_is(word, "LIMIT"));
 }
 
-/* LIMIT bounds Redis's work. Here a trim is one write, however much goes. */
+/* Parses one option of a trim. LIMIT is checked and ignored: it bounds Redis's work, but here a
+ * trim is one write, however many events it removes. */
 bool args_trim_option(struct args *args, struct trim_args *trim)
 {
     int64_t number = 0;
@@ -94,6 +95,7 @@ bool args_end_trim(struct args *args, struct trim_args *trim)
     return true;
 }
 
+/* Refuses LIMIT without `~`, as Redis does. */
 static bool trim_is_whole(struct args *args, const struct trim_args *trim)
 {
     if (!trim->limited || trim->approximate)
@@ -103,7 +105,8 @@ static bool trim_is_whole(struct args *args, const struct trim_args *trim)
     return false;
 }
 
-/* Only the bucket can tell a time in seconds from a version. */
+/* Refuses a MINID that is higher than any stream's version can be. A time in seconds is lower, and
+ * only the bucket can tell it from a version. */
 static bool trim_is_no_time(struct args *args, const struct trim_args *trim)
 {
     if (trim->kind != DELETION_BELOW || trim->number < DELETION_TIME_SURE)
@@ -152,6 +155,7 @@ static int compare_versions(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
+/* Parses the options of XDELEX and XACKDEL, and returns their list of ids unparsed. */
 bool args_dequeue(struct args *args, bool *ret_acked, struct args *ret_ids)
 {
     static const char no_count[] = "Number of IDs must be a positive integer";

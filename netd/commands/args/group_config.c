@@ -3,7 +3,12 @@
  * A group starts at the end ($), after an id of its key, or after a position or a time, which the
  * size of the number tells from an id. LEASE, MAXDELIVERIES and BACKOFF can be changed later,
  * whereas the filter and ORDER are fixed at creation. filter_each_word turns a stored filter back
- * into arguments, for replies. */
+ * into arguments, for replies.
+ *
+ * The *key* is what the group reads: a stream, a partition, or events of all partitions
+ * (KEY_OF_GROUPS: $all, $ce-, $et- or $tag-). A *position* is an event's place in the global order,
+ * and is a time in nanoseconds. The start goes into req->number: GROUP_AT_END, the number of the
+ * first event, or a position if GROUP_AFTER_POSITION is set. */
 #include "netd/commands/args/group_config.h"
 
 #include <stdio.h>
@@ -105,6 +110,8 @@ bool args_group_start(struct args *id, const struct key *key, struct msg_group_r
                          "time or an ID of XRANGE: its own IDs each belong to one partition");
 }
 
+/* Takes a start in the global order: a bare number that is large enough to be a position, or else
+ * the id MS-N. */
 static bool take_position(struct args *id, struct entry_id parsed, struct msg_group_req *req)
 {
     struct order_range range;

@@ -150,7 +150,7 @@ bool args_place_to(struct args *args, const struct key *key, struct group_place 
     return true;
 }
 
-/* The first place whose id isn't below this one. */
+/* Returns the first place whose id isn't below this one. */
 static struct group_place place_from(const struct key *key, struct entry_id id)
 {
     if (key->kind == KEY_OF_GROUPS)
@@ -189,7 +189,7 @@ static bool nack_reason(struct args *args, struct msg_group_req *req)
     return true;
 }
 
-/* DELAY may stand before IDS, or behind the ids. */
+/* Takes XNACK's DELAY if it comes next. It may stand before IDS, or after the ids. */
 static bool nack_delay(struct args *args, struct msg_group_req *req)
 {
     if ((req->flags & GROUP_DELAY) != 0 || !args_take_word(args, "DELAY"))

@@ -3,7 +3,11 @@
  * An id <ms>-<n> names the position ms * 10^6 + n. As in Redis, the ends of a range may be ids that
  * no event can have, so they are rounded inwards to positions. Ids, positions, times and the ids of
  * consumer groups look alike. A number whose size shows it to be of the wrong kind is refused with
- * advice, because it would silently select the wrong events. */
+ * advice, because it would silently select the wrong events.
+ *
+ * Events that were stored before positions were turned on have computed ones, up to
+ * POSITION_OLD_END. A small number may be one of those, so some numbers that look like milliseconds
+ * are accepted with a *doubt*, which is a warning in the log. */
 #include "netd/commands/args/order.h"
 
 #include "common/limits.h"
@@ -125,8 +129,9 @@ bool args_ids_after(struct args *args, struct order_range *ret_range)
     return true;
 }
 
-/* A group of these keys has ids of its own. Taken for a position, one would mean the start. A
- * position, taken for milliseconds, would mean a time that never comes. */
+/* Checks the first part of an id. A consumer group on these keys has ids that begin with a
+ * partition's number, and such an id would be read as the store's start. A position, read as
+ * milliseconds, would mean a time that never comes. */
 static bool is_order_id(struct args *args, uint64_t first_part)
 {
     if (first_part >= POSITION_OLD_END && first_part < POSITION_MAX) {
@@ -153,6 +158,7 @@ static bool refuse_time(struct args *args, enum time_unit unit, uint64_t number)
     return false;
 }
 
+/* Returns the lowest position whose id isn't below this one. */
 static uint64_t first_from(struct entry_id id)
 {
     if (id.number >= POSITION_MAX / POSITIONS_PER_MS)
@@ -160,6 +166,7 @@ static uint64_t first_from(struct entry_id id)
     return (id.number * POSITIONS_PER_MS) + min_u64(id.sub, POSITIONS_PER_MS);
 }
 
+/* Returns the highest position whose id isn't above this one. */
 static uint64_t last_up_to(struct entry_id id)
 {
     id.sub = min_u64(id.sub, POSITIONS_PER_MS - 1);

@@ -67,7 +67,7 @@ static bool xadd_options(struct args *args, struct xadd_args *xadd)
     return args_end_trim(args, &xadd->trim);
 }
 
-/* "*", or the id that the event must get: 5-1, 5 or 5-*. */
+/* Parses "*", or the id that the event must get: 5-1, 5 or 5-*. */
 static bool xadd_id(struct args *args, struct xadd_args *xadd)
 {
     struct append_args *event = &xadd->event;

@@ -7,7 +7,13 @@
  *
  * A commit that takes several steps waits for its connection's earlier writes, other than commits.
  * If it may take two phases, it enters its keys in the connection's `commit_keys`, and later
- * commits with one of those keys wait for it. */
+ * commits with one of those keys wait for it.
+ *
+ * An ECOMMIT is a transaction in one request, and runs on the machinery of MULTI and EXEC. A
+ * *guard* is a check that a bucket makes before it stores the events, such as a stream's version. A
+ * *condition* (UNLESS) demands that no event matches a query. A *label* is a guard's number from 1,
+ * by which a bucket names the one that failed. Two phases are needed with several partition keys.
+ * In this file, HANDLED_LATER means that a step has succeeded and the commit goes on. */
 #include <stdlib.h>
 #include <xxhash.h>
 
@@ -175,7 +181,8 @@ static bool is_complete(const struct build *build)
                      "there is nothing to store or check: expected an EVENT, a guard or a COMMAND");
 }
 
-/* A second pass over the clauses, since the check of a condition's key needs all events. */
+/* Adds the UNLESS clauses in a second pass, since the check of a condition's key needs all
+ * events. */
 static bool add_conditions(struct build *build, struct args clauses)
 {
     struct exec *exec = &build->commit->exec;
@@ -201,7 +208,8 @@ static bool add_conditions(struct build *build, struct args clauses)
     return is_right;
 }
 
-/* An older leader would skip the guards that it doesn't know. */
+/* Checks the data format and the appends, and plans the transaction. The format matters because an
+ * older leader would skip the guards that it doesn't know. */
 static enum handled admit(struct commit *commit)
 {
     struct exec *exec = &commit->exec;
@@ -253,7 +261,8 @@ static enum handled take_turn(const struct build *build)
     return HANDLED_LATER;
 }
 
-/* Counts the partition keys that it writes or guards. Only a commit in one entry has no list. */
+/* Counts the partition keys that the commit writes or guards. A commit that fits into one log entry
+ * has no list of them. */
 static size_t key_count(const struct exec *exec)
 {
     const size_t listed = BUF_COUNT(struct rec_prepared_key, &exec->keys.list);

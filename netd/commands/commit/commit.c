@@ -7,7 +7,12 @@
  *
  * The command is asked for last: if another request has made a guard fail by committing it, it is
  * found. From the first question to the reply the request is `writing`, so it outlives its
- * client. */
+ * client.
+ *
+ * COMMAND is an application's id for what the commit does, and is committed at most once. A *guard*
+ * is a condition of the commit, such as a stream's version. A *key* is a partition key. To check a
+ * key, or to ask for the command, is to send its bucket's leader an append without events, whose
+ * ERR_NOTFOUND counts as success. A failure's `label` is its guard's number from 1. */
 #include "netd/commands/commit/commit.h"
 
 #include <stdlib.h>
@@ -77,6 +82,7 @@ static void on_refused(struct exec *exec, const struct msg *reply)
     go_on((struct commit *)exec);
 }
 
+/* Takes the next step after a refused append or a finished round of questions. */
 static void go_on(struct commit *commit)
 {
     const enum err err = (enum err)commit->failure.error;
@@ -253,7 +259,7 @@ static void write_failure(struct commit *commit)
                         &(struct msg){.tag = TAG_fail_reply, .u.fail_reply = *failure});
 }
 
-/* Programs read what stands before the colon. */
+/* Describes the guard that has failed. Clients parse the text before the colon. */
 static void describe_conflict(struct commit *commit, struct buf *text)
 {
     const struct msg_fail_reply *failure = &commit->failure;
@@ -276,7 +282,8 @@ static void describe_conflict(struct commit *commit, struct buf *text)
         buf_printf(text, "erased: events may have been erased since the read, so read them again");
 }
 
-/* The connection's next read sees what the leader has seen. */
+/* Makes the connection's next read of the partition see at least what the leader saw when it
+ * refused the commit. */
 static void show_to_reads(const struct commit *commit, uint32_t partition)
 {
     const struct request *request = commit->exec.request;

@@ -6,7 +6,12 @@
  * stream's ends, and for its first event: if the stream began lower when that was appended, its
  * start was trimmed. If not, or if there is none, the stream has been empty. It counts as deleted
  * only if the deletion log has an erasure of all its earlier versions. That record lies between the
- * last event that is gone and the first one that is left, and buckets find it by its type. */
+ * last event that is gone and the first one that is left, and buckets find it by its type.
+ *
+ * A *watermark* says how far a partition's sequences have got. The *deletion log* is the stream
+ * `$deletions` of each partition, with one record for each deletion. The functions below are a
+ * chain of callbacks, each of which takes a bucket's reply and asks the next question or
+ * answers. */
 #include "netd/commands/commit/commit.h"
 
 #include <stdio.h>
@@ -42,7 +47,8 @@ static void answer_start(struct lookup *lookup, bool is_trimmed);
 static bool is_answered(struct request *request, const struct msg *reply, enum msg_tag tag);
 static void answer(struct request *request, struct stream_state state);
 
-/* Only as the first option is STATE surely no event type or tag. Elsewhere, its read waits. */
+/* Whether the command is an ECOMMIT, or a read with STATE as its first option. In a later place,
+ * the word could be an event type or a tag, so such a read waits as any other does. */
 bool commit_is_deciding(const struct command *command, const struct resp_arg *arguments,
                         uint32_t count)
 {
@@ -159,8 +165,9 @@ static void on_first(struct call *call, const struct msg *reply)
         ask_event(lookup, first.version - 1, true, on_last_gone);
 }
 
-/* The event only bounds the search, so that goes on without it: an older replica skips it, and its
- * segment may be corrupt. */
+/* Takes the last event that is gone, whose sequence bounds the search in the deletion log. The
+ * search goes on without it if need be: an older replica skips that event, and its segment may be
+ * corrupt. */
 static void on_last_gone(struct call *call, const struct msg *reply)
 {
     struct lookup *lookup = lookup_of_call(call);

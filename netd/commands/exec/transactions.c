@@ -5,7 +5,11 @@
  * then tells all buckets. It refuses to contradict a known outcome, except that a single node may
  * abort the corrupt parts of a committed transaction once all others are stored.
  *
- * The command is needed most while a bucket is unreachable, so it waits long for none. */
+ * The command is needed most while a bucket is unreachable, so it waits long for none.
+ *
+ * A transaction over several partition keys first *prepares* its part in each bucket, which locks
+ * those keys. The *deciding* bucket is that of its commit event: the transaction is committed once
+ * that event is stored. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -288,7 +292,7 @@ static void refuse_contradiction(struct request *request)
     end(request);
 }
 
-/* Where no hold has ended, a bucket's failure says why. */
+/* Replies with the number of locks that have ended. If none has, a bucket's failure says why. */
 static void on_settled(void *ctx, const struct bucket_holds *buckets)
 {
     struct request *request = ctx;

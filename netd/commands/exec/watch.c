@@ -5,7 +5,11 @@
  * with the appends. Otherwise EXEC looks the streams up again here, and compares.
  *
  * A WATCH that fails is remembered too, with its streams, so that a client which ignores the error
- * doesn't append unguarded. */
+ * doesn't append unguarded.
+ *
+ * A *lookup* is one request to a bucket, here for a stream's ends. A watch's `length` is the
+ * stream's next version. transaction_lose_guard records the failure, and watches_miss each stream.
+ * `arrivals` has the node's memory budget for watches. */
 #include "netd/commands/exec/exec.h"
 #include "netd/commands/lookup.h"
 
@@ -173,8 +177,9 @@ bool watch_lacks_a_stream(const struct exec *exec)
     return false;
 }
 
-/* Streams of several keys are looked up one by one. They show one moment only if none of the
- * answers is out of date. */
+/* Looks the watched streams up again, for an EXEC without appends. Streams of several partition
+ * keys are looked up one by one. They show one moment only if no reply is out of date, so those
+ * lookups are linearizable, unless the client has chosen the consistency `any`. */
 void watch_check(struct exec *exec)
 {
     const struct watches *watches = &exec->transaction.watches;

@@ -4,7 +4,12 @@
  * the client leaves. It also draws a random token, by which a bucket recognises a repeated request.
  * group_ask sends the request to each bucket of the key, and group_ask_places sends each bucket
  * only its own events, sorted and without duplicates. The command's callback runs once, when all
- * have replied or failed. Refusals are worded as Redis words them. */
+ * have replied or failed. Refusals are worded as Redis words them.
+ *
+ * A *key* is what a group reads: a stream or a partition, which lie in one bucket, or events of all
+ * partitions (KEY_OF_GROUPS). A *place* is an event's partition and its number there or in its
+ * stream. A *ticket*, ID@TOKEN, names one delivery of an event. A *lookup* is one request to a
+ * bucket, and keeps its reply. */
 #include "netd/commands/groups/work.h"
 
 #include <stdio.h>
@@ -15,7 +20,7 @@
 #include "common/partition_map.h"
 #include "netd/resp/entry.h"
 
-/* XREADGROUP adds the place of each key to the token. */
+/* XREADGROUP adds each key's index in the command to the token, which must not overflow. */
 #define TOKEN_MAX (UINT32_MAX - LOOKUPS_MAX)
 
 static struct group_work *work_new(const struct args *args);
@@ -311,7 +316,7 @@ void group_refuse(struct group_work *work, uint64_t outcome)
     request_error(work->request, code, buf_span(text));
 }
 
-/* Redis has three ways to say it. */
+/* Words the NOGROUP error, for which Redis has three texts, depending on the command. */
 static void print_no_group(const struct group_work *work, struct buf *out)
 {
     const char *command = work->request->command->name;

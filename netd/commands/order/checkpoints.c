@@ -5,7 +5,12 @@
  * which position two histories agree. netd fetches it once, since a restore restarts all processes.
  * A checkpoint is refused with the last shared position if it belongs to a history that a restore
  * has cut off, or if the store has never reached it. A *bare* position, with the history 0, may be
- * any time, and needn't have been reached. */
+ * any time, and needn't have been reached.
+ *
+ * A *position* is an event's place in the global order. A rollback of the data directory leaves no
+ * trace in the lineage. It shows as a checkpoint beyond the store's end or, on a single node,
+ * within the *gap* between its last event before its start and its first one since. Both are
+ * learned from the *heads*, the positions of the buckets' last events. */
 #include "netd/commands/order/checkpoints.h"
 
 #include <stdio.h>
@@ -69,8 +74,10 @@ bool checkpoints_accept_position(struct request *request, struct reader_checkpoi
     return false;
 }
 
-/* A position that the next read would refuse stays bare, with the history 0. While the gap is out
- * of date, any position that the client hasn't given is one of the events that have ended it. */
+/* Writes the checkpoint that ends a page. `is_given` says that the client has named this position.
+ * A position that the next read would refuse stays bare, with the history 0. While the gap is out
+ * of date, a position that the client hasn't given belongs to an event that has ended the gap, and
+ * so is valid. */
 void checkpoints_write(const struct request *request, struct buf *out, uint64_t position,
                        bool is_given)
 {
@@ -93,7 +100,7 @@ static uint64_t last_reached(const struct services *services, uint64_t position)
     return promises_last_reached(services->order.promises, position);
 }
 
-/* Programs read the number behind the code. */
+/* Writes the error. Clients parse the number that follows its code. */
 static void refuse(struct request *request, uint64_t shared, const char *reason)
 {
     struct buf *text = &request->services->error;

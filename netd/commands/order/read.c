@@ -7,7 +7,12 @@
  * a time. It gathers its events, and writes them behind their number.
  *
  * That number isn't known in advance, since positions have gaps. So the part of an XRANGE that is
- * too long to be held is read twice: first without contents, to count it. */
+ * too long to be held is read twice: first without contents, to count it.
+ *
+ * The `reader` does the merge, and calls on_wake when it can go on. It *follows* once it takes live
+ * events. A *position* is an event's place in the global order, and a *place* is one of the slots
+ * that limit concurrent merges. A *checkpoint* is a position with the store's history, which the
+ * *lineage* of restores and the buckets' *heads*, their last positions, must confirm. */
 #include "netd/commands/order/read.h"
 
 #include <stdlib.h>
@@ -77,13 +82,13 @@ static void fail(struct ordered_read *read);
 static void finish(struct ordered_read *read);
 static void release(struct request *request);
 
-/* The reader whose step was the last one. */
+/* Returns the reader that the last result came from: the events' or the deletion log's. */
 static struct order_reader *lowest(struct ordered_read *read)
 {
     return read->deletions != NULL ? read->deletions->lowest : &read->reader;
 }
 
-/* Where the next page begins. */
+/* Returns the position at which the next page begins. */
 static uint64_t next_position(const struct ordered_read *read)
 {
     if (read->cut_at != 0)
@@ -131,7 +136,7 @@ void ordered_read_start(struct request *request, const struct ordered_args *aske
         request->resume = on_turn;
 }
 
-/* Is called when the read's reply is the next one, or when its client has room again. */
+/* Runs when the read's reply is the next one, or when its client has room again. */
 static void on_turn(struct request *request)
 {
     struct ordered_read *read = request->ordered;
@@ -233,8 +238,8 @@ static uint64_t body_bytes_max(const struct ordered_read *read)
                                 2 * merged_scan_share_bytes(&services->order.base)));
 }
 
-/* ESCAN tells whether there are more events, and COUNT 0 whether there is any: they look at one
- * more than they answer. */
+/* Takes events until the reply is full, or the reader waits or ends. ESCAN tells whether there are
+ * more events, and COUNT 0 whether there is any, so those look at one more than they return. */
 static void gather(struct ordered_read *read)
 {
     const struct ordered_args *asked = &read->asked;
@@ -288,7 +293,8 @@ static void take(struct ordered_read *read, const struct rec_stored_event *event
         reader_pop(&read->reader);
 }
 
-/* The reader waits, or has failed. A client that can go on from a part of the reply gets that. */
+/* Handles a reader that waits or has failed. A client that can go on from a part of the reply gets
+ * that part. */
 static void on_pending(struct ordered_read *read)
 {
     struct order_reader *reader = lowest(read);
@@ -352,8 +358,9 @@ static void on_expired(struct request *request)
     answer(read, !reader_is_caught_up(lowest(read)));
 }
 
-/* Takes back the events behind the last boundary between transactions. If there is none, the read
- * goes on for one, within its limits; after those, transactions count as far as they were seen. */
+/* Ends a page of WHOLE between two transactions, by taking back the events after the last such
+ * boundary. If there is none, it returns true, and the read goes on for one within its limits of
+ * time and size. After those, transactions count as far as they were seen. */
 static bool awaits_boundary(struct ordered_read *read)
 {
     const struct page_row *rows = BUF_ITEMS(struct page_row, &read->rows);
@@ -466,8 +473,8 @@ static void count_rest(struct ordered_read *read)
     write_rest(read);
 }
 
-/* An erasure can take a counted event out of an event type. Then, as after a failure, the reply
- * can't be finished. */
+/* Streams the counted events. An erasure can take one of them out of an event type meanwhile. Then,
+ * as after a failure, the reply can't be finished. */
 static void write_rest(struct ordered_read *read)
 {
     struct request *request = read->request;
