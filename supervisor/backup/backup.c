@@ -87,7 +87,8 @@ int backup_run(const struct options *options)
         fprintf(stderr, "The backup is incomplete, and no older one was removed.\n");
         made = !backup.fails;
     } else if (made) {
-        note_time(backup.config.dir);
+        if (backup.logs > 0) /* An empty backup must not silence the alert NoBackup. */
+            note_time(backup.config.dir);
         if (backup.keep > 0)
             made = names_prune(backup.target, backup.meta->node_index, backup.name, backup.keep);
     }
