@@ -92,10 +92,7 @@ static int serve_children(struct program *program, const struct msg_split_plan *
     struct config *config = &program->config;
     ASSERT(split_plan_is_valid(plan));
     config->bucket.count = (uint32_t)plan->children;
-    const struct layout_path next = layout_path(config->dir, SPLIT_DIR_NEXT);
-    free(config->dir);
-    config->dir = strdup(next.text);
-    ASSERT(config->dir != NULL);
+    config_enter_folder(config, SPLIT_DIR_NEXT);
     (void)snprintf(program->log.proc, sizeof program->log.proc, "staged-archived");
     return serve_node(program, plan);
 }

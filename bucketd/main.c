@@ -297,10 +297,7 @@ static void enter_stage(struct daemon *d)
 {
     priority_low_thread();
     ASSERT(split_plan_read(buf_span(&d->args.attached), &d->plan));
-    const struct layout_path next = layout_path(d->config.dir, SPLIT_DIR_NEXT);
-    free(d->config.dir);
-    d->config.dir = strdup(next.text);
-    ASSERT(d->config.dir != NULL);
+    config_enter_folder(&d->config, SPLIT_DIR_NEXT);
     snprintf(d->log.proc, sizeof d->log.proc, "staged-%lu", d->args.index);
 }
 

@@ -72,6 +72,14 @@ void config_init(struct config *config)
     buf_release(&error);
 }
 
+void config_enter_folder(struct config *config, const char *name)
+{
+    char *dir;
+    ASSERT(asprintf(&dir, "%s/%s", config->dir, name) >= 0);
+    free(config->dir);
+    config->dir = dir;
+}
+
 void config_release(struct config *config)
 {
     for (size_t i = 0; i < KEY_COUNT && config->memory != NULL; i++) {

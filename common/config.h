@@ -185,7 +185,10 @@ enum err config_set(struct config *config, const char *key, const char *value, c
  * power of two, <= partition.count, ...). */
 enum err config_finish(struct config *config, struct buf *error) MUST_CHECK;
 
-/* The part of it that concerns the archive, for a command that has set archive.url afterwards. */
+/* Makes this folder of the data directory the data directory. Call it after config_finish. */
+void config_enter_folder(struct config *config, const char *name);
+
+/* The archive's part of config_finish, for a command that has set archive.url afterwards. */
 enum err config_finish_archive(struct config *config, struct buf *error) MUST_CHECK;
 
 /* Reads the secrets that are in files of their own (cluster.secret_file, network.password_file),
