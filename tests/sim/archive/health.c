@@ -35,8 +35,10 @@ void health_damage(struct world *world)
             kind == 5 ? DAMAGE_UNREADABLE : DAMAGE_CORRUPT;
     else if (kind == 6)
         world->objects.len = 0;
-    for (size_t i = 0; i < stored_count(world) && kind == 7 && !world->has_frozen; i++)
-        stored_at(world, i)->damage = draw(world, 2) == 0 ? DAMAGE_COLD : DAMAGE_NONE;
+    for (size_t i = 0; i < stored_count(world) && kind == 7 && !world->has_frozen; i++) {
+        if (draw(world, 2) == 0 && stored_at(world, i)->damage == DAMAGE_NONE)
+            stored_at(world, i)->damage = DAMAGE_COLD;
+    }
     world->has_frozen |= kind == 7;
 }
 
@@ -45,7 +47,7 @@ enum damage health_fetch(const struct world *world, const struct object_name *na
     for (size_t i = 0; i < stored_count(world); i++) {
         const struct stored *stored = stored_at(world, i);
         if (memcmp(&stored->object, name, sizeof *name) == 0)
-            return world->plant == PLANT_NO_TAG && stored->damage == DAMAGE_CORRUPT
+            return PLANTED(world, PLANT_NO_TAG) && stored->damage == DAMAGE_CORRUPT
                        ? DAMAGE_NONE
                        : stored->damage;
     }
@@ -94,10 +96,10 @@ static void tell_recovery_point(struct world *world, const struct rec_shipped_bu
 }
 
 /* In a run with damage, the recovery point must be true only after a scrub has begun and ended
- * without further faults. */
+ * without further faults. Reports from before a split's switch don't count for it. */
 void health_on_report(struct world *world, const struct shipper_report *report)
 {
-    if (world->has_fork)
+    if (world->has_fork || world->is_staged)
         return;
     expect(world, world->has_losses || report->damage[0] == '\0',
            "damage is reported that didn't happen");

@@ -100,7 +100,7 @@ struct reading log_read(const struct world *world, const struct node *node, cons
     }
     reading.is_complete = name->last == last;
     reading.lacks_parts =
-        settled_by > max_u64(name->last, step->settled_by_idx) && world->plant != PLANT_NO_PARTS;
+        settled_by > max_u64(name->last, step->settled_by_idx) && !PLANTED(world, PLANT_NO_PARTS);
     if (!object_is_empty(name)) {
         name->after_chain = log_chain(world, node->history, name->after, step->key_id);
         name->last_chain = log_chain(world, node->history, name->last, step->key_id);

@@ -4,7 +4,8 @@
  *
  * A seed determines the settings and all faults of a run, which has these phases in virtual time:
  *
- * 1. Appends, compactions, failovers, stops and storage faults happen at random.
+ * 1. Appends, compactions, failovers, stops and storage faults happen at random. In some runs the
+ *    bucket begins as the child of a split, and is uploaded without cuts until the switch.
  * 2. In some runs one fault, the obstacle, remains, and must not hold up the other work.
  * 3. All faults end, and the archive must become complete and compact.
  * 4. The store idles for an hour, in which it may list once and must upload nothing.
@@ -22,6 +23,7 @@
 
 #define TICK_MS     1000
 #define FAULTS_MS   1500000
+#define STAGED_MS   100000
 #define CALM_MS     400000
 #define HOUR_MS     3600000
 #define PLANT_SEEDS 2000U
@@ -34,7 +36,7 @@ static void disturb(struct world *world)
         log_append(world, &world->histories[0]);
     if (world->has_deletions && draw(world, 60) == 0)
         log_compact(world, world->has_laggards ? leader : &world->nodes[draw(world, REPLICAS)]);
-    if (leader->stop_until_ms == 0 && draw(world, world->has_laggards ? 800 : 200) == 0)
+    if (leader->stop_until_ms == 0 && !world->is_staged && draw(world, world->has_laggards ? 800 : 200) == 0)
         node_stop(world, leader);
     if (leader->stop_until_ms == 0 &&
         draw(world, world->has_laggards ? 400 : 100) == 0) { /* a failover or a restart */
@@ -89,6 +91,18 @@ static void run_for(struct world *world, int64_t ms)
     }
 }
 
+/* The switch kills each node's archived, and ordinary ones take over what was uploaded. */
+static void run_until_switch(struct world *world)
+{
+    run_for(world, STAGED_MS);
+    if (world->failure == NULL && world->puts == 0)
+        world->failure = "a split's child isn't uploaded before the switch";
+    world->is_staged = false;
+    for (unsigned i = 0; i < NODES; i++)
+        node_exit(&world->nodes[i]);
+    node_lead(world, &world->nodes[world->leader]);
+}
+
 /* The outage outlasts the first pauses of the usual backoff. */
 static void stop_in_outage(struct world *world)
 {
@@ -102,12 +116,12 @@ static void stop_in_outage(struct world *world)
 }
 
 /* Runs one seed. Returns the first violation, or NULL. */
-static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
+static const char *run_seed(uint64_t seed, enum planted plant, bool traces)
 {
     struct world *world = calloc(1, sizeof *world);
     ASSERT(world != NULL);
     world->random = seed * 0x9e3779b97f4a7c15U;
-    world->plant = plant;
+    world->planted = (int)plant;
     world->traces = traces;
     world->now_ms = 1;
     recovery_point_init(&world->point, world->now_ms);
@@ -121,11 +135,14 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
     world->obstacle = draw(world, 2) == 0 ? OBSTACLE_NONE : (enum obstacle)draw(world, OBSTACLES);
     world->obstacle_hangs = draw(world, 2) == 0;
     world->rotates_keys = draw(world, 4) == 0;
+    world->is_staged = !world->has_fork && draw(world, 5) == 0;
     versions_init(world);
     while (world->histories[0].position < 2)
         log_append(world, &world->histories[0]);
     node_lead(world, &world->nodes[0]);
-    run_for(world, FAULTS_MS);
+    if (world->is_staged)
+        run_until_switch(world);
+    run_for(world, FAULTS_MS - world->now_ms + 1);
     world->has_faults = false;
     if (world->rotates_keys) {          /* the last restart brings the new key */
         world->histories[0].position++; /* of another bucket, so the cut may have no new entry */
@@ -169,18 +186,22 @@ static const char *run_seed(uint64_t seed, enum plant plant, bool traces)
  * prints all names instead. */
 static int find_plant(const char *name)
 {
-    static const char *const names[PLANTS] = {
-        "",         "no-rewrites",  "all-own",     "no-in-flight", "no-undo", "own-erased",
-        "no-parts", "false-stored", "stale-point", "first-page",   "no-tag",  "early-stop"};
+    static const char *const names[] = {
+        "no-rewrites",  "all-own",     "no-in-flight", "no-undo", "own-erased", "no-parts",
+        "false-stored", "stale-point", "first-page",   "no-tag",  "early-stop", "cut-before-switch"};
     const char *failure = NULL;
-    for (enum plant plant = PLANT_NONE + 1; plant < PLANTS; plant++) {
+    if (!CAN_PLANT && strcmp(name, "list") != 0) {
+        fputs(PLANTED_BUILD_NEEDED, stderr);
+        return 2;
+    }
+    for (unsigned i = 0; i < sizeof names / sizeof *names; i++) {
         uint64_t seed = 0;
         if (strcmp(name, "list") == 0)
-            printf("%s\n", names[plant]);
-        if (strcmp(name, names[plant]) != 0)
+            printf("%s\n", names[i]);
+        if (strcmp(name, names[i]) != 0)
             continue;
         while (failure == NULL && seed < PLANT_SEEDS)
-            failure = run_seed(++seed, plant, false);
+            failure = run_seed(++seed, PLANT_NO_REWRITES + i, false);
         printf("%s: seed %" PRIu64 ": %s\n%d passed, %d failed\n", name, seed,
                failure != NULL ? failure : "NOT FOUND", failure != NULL, failure == NULL);
     }

@@ -16,8 +16,12 @@ void node_lead(struct world *world, struct node *node)
     node_exit(node);
     node->runs = true;
     dispatch_init(&node->dispatch, 1, INTERVAL_MS);
-    rounds_init(&node->rounds, &(struct rounds_config){1, INTERVAL_MS, ELECTION_MS, false},
-                &node->dispatch, world->now_ms);
+    struct rounds_config config = {.bucket_count = 1,
+                                   .interval_ms = INTERVAL_MS,
+                                   .election_timeout_ms = ELECTION_MS,
+                                   .is_staged = world->is_staged};
+    PLANT(&config, world->planted);
+    rounds_init(&node->rounds, &config, &node->dispatch, world->now_ms);
     node->rounds_ms = world->now_ms;
 }
 
@@ -131,7 +135,7 @@ static void answer_points(struct world *world, struct node *node)
         while (point->idx < history->last &&
                history->entries[point->idx + 1].committed_ms <= sure_ms)
             point->idx++;
-        point->confirmed_ms = (uint64_t)(world->plant == PLANT_STALE_POINT ? world->now_ms
+        point->confirmed_ms = (uint64_t)(PLANTED(world, PLANT_STALE_POINT) ? world->now_ms
                                          : sure_ms > 0                     ? sure_ms
                                                                            : 0);
     }
@@ -157,7 +161,7 @@ static void pack_note(const struct world *world, const struct node *node, bool i
     struct buf buckets = {0};
     struct buf stop = {0};
     struct rec_shipped_bucket shipped = node->dispatch.buckets[0].report.bucket;
-    if (world->plant == PLANT_EARLY_STOP)
+    if (PLANTED(world, PLANT_EARLY_STOP))
         shipped.position = max_u64(shipped.position, node->shipper.plan.cut.position);
     if (is_own)
         rec_pack_shipped_bucket(&buckets, &shipped);
@@ -174,7 +178,7 @@ static void answer_cluster(struct world *world, struct node *node)
 {
     struct buf nodes = {0};
     struct buf replicas = {0};
-    const bool is_alone = node->history != 0 || world->plant == PLANT_OWN_ERASED;
+    const bool is_alone = node->history != 0 || PLANTED(world, PLANT_OWN_ERASED);
     for (unsigned i = 0; i < REPLICAS; i++) {
         const bool is_alive = !world->has_faults || draw(world, 20) > 0;
         const struct node *other = is_alone ? node : &world->nodes[i];

@@ -6,6 +6,7 @@
  *   up to which a restore gets all transactions.
  * - An entry's content stays for undo_ms after the first replica has emptied the entry.
  * - An object that names a cut ends exactly there, and its chain is that of its log.
+ * - No object names a cut before the switch of a split, since a restore takes one as its proof.
  * - A prepare within a cut has its content, or the entry that settles it is stored too.
  * - After a leader has confirmed an erasure, no object or old version has the erased content, and
  *   every replica has compacted that far.
@@ -134,6 +135,8 @@ void oracle_on_put(struct world *world, const struct stored *stored)
                stored->object.last_chain ==
                    log_chain(world, stored->history, stored->object.last, stored->object.key_id),
            "an object's chain isn't that of its log under its key");
+    expect(world, !world->is_staged || stored->object.position == 0,
+           "an object has a cut before the switch");
     if (stored->object.position != 0)
         check_cut(world, stored);
     check_parts(world);

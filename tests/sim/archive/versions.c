@@ -104,7 +104,7 @@ void versions_list(struct world *world, const char *after, struct version_page *
     if (version_page_cut(&all) && place < BUF_COUNT(struct version, &all.versions) &&
         count > PAGE_KEYS_MAX / 2)
         last = (char *)all.texts.ptr + BUF_ITEMS(struct version, &all.versions)[place].key_at;
-    page->is_last = last == NULL || world->plant == PLANT_FIRST_PAGE;
+    page->is_last = last == NULL || PLANTED(world, PLANT_FIRST_PAGE);
     list_up_to(world, after, last, page);
     version_page_release(&all);
 }

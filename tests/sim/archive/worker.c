@@ -64,7 +64,7 @@ static void open_shipper(struct world *world, struct node *node)
     shipper_init(&node->shipper,
                  &(struct shipper_config){
                      .interval_ms = INTERVAL_MS,
-                     .undo_ms = world->plant == PLANT_NO_UNDO ? 0 : (uint64_t)world->undo_ms,
+                     .undo_ms = PLANTED(world, PLANT_NO_UNDO) ? 0 : (uint64_t)world->undo_ms,
                      .keeps_ms = world->keeps_ms,
                      .key_id = has_old_key ? OLD_KEY_ID : KEY_ID,
                      .old_key_ids = span_of(key_ids, world->rotates_keys ? sizeof key_ids : 0),
@@ -75,7 +75,7 @@ static void open_shipper(struct world *world, struct node *node)
         listing_release(&plan->listing);
     plan->config.object_bytes = 800;
     plan->config.merge_count = 5;
-    if (world->plant == PLANT_NO_IN_FLIGHT)
+    if (PLANTED(world, PLANT_NO_IN_FLIGHT))
         plan->config.in_flight_ms_max = 1;
 }
 
@@ -106,7 +106,7 @@ static void end_task(struct world *world, struct node *node, struct worker *work
 {
     struct bucket_shipper *shipper = &node->shipper;
     if (worker->step.kind == STEP_WRITE && worker->err != ERR_READ &&
-        world->plant == PLANT_FALSE_STORED)
+        PLANTED(world, PLANT_FALSE_STORED))
         worker->err = ERR_OK;
     if (worker->err == ERR_OK)
         end_step(world, node, worker);
@@ -130,7 +130,7 @@ static void tell_rewrites(const struct world *world, struct node *node)
     const struct history *history = &world->histories[node->history];
     if (memcmp(&node->told, &node->edition, sizeof node->told) == 0)
         return;
-    for (uint64_t idx = 1; idx <= history->last && world->plant != PLANT_NO_REWRITES; idx++) {
+    for (uint64_t idx = 1; idx <= history->last && !PLANTED(world, PLANT_NO_REWRITES); idx++) {
         const struct entry *entry = &history->entries[idx];
         if (log_has_content(entry, node->told) != log_has_content(entry, node->edition))
             plan_on_rewritten(&node->shipper.plan, idx - min_u64(idx, 20), idx + 20);
@@ -266,7 +266,7 @@ static void end_step(struct world *world, struct node *node, struct worker *work
         break;
     case STEP_LOCATE:
         plan_on_located(plan, step, log_chain(world, node->history, step->last, step->key_id));
-        for (size_t i = 0; i < listing_count(&plan->listing) && world->plant == PLANT_ALL_OWN;
+        for (size_t i = 0; i < listing_count(&plan->listing) && PLANTED(world, PLANT_ALL_OWN);
              i++) {
             if (listing_at(&plan->listing, i)->name.last == step->last)
                 listing_at(&plan->listing, i)->owner = OWNER_THIS_LOG;

@@ -5,6 +5,7 @@
 
 #include "archived/core/rounds.h"
 #include "proto/recovery_point.h"
+#include "tests/sim/planted/planted.h"
 
 #define ENTRIES_MAX      2000U
 #define REPLICAS         3U
@@ -18,23 +19,6 @@
 #define KEY_ID           3U
 #define STOP_MS          5000
 #define UNDO_MS          600000
-
-/* Each is a mistake of the core's caller, or a wrong setting, which the oracles must find. */
-enum plant {
-    PLANT_NONE,
-    PLANT_NO_REWRITES,  /* compaction isn't told */
-    PLANT_ALL_OWN,      /* every chain is found in the log */
-    PLANT_NO_IN_FLIGHT, /* late requests aren't waited for */
-    PLANT_NO_UNDO,      /* replaced objects go at once */
-    PLANT_OWN_ERASED,   /* the leader's compaction counts for all replicas */
-    PLANT_NO_PARTS,     /* emptied prepares aren't told */
-    PLANT_FALSE_STORED, /* a failed put counts as stored */
-    PLANT_STALE_POINT,  /* a leader claims to be sure of a commit index that is old */
-    PLANT_FIRST_PAGE,   /* each page of versions counts as the last */
-    PLANT_NO_TAG,       /* a corrupt object is read back without an error */
-    PLANT_EARLY_STOP,   /* a leader reports a cut that it has only begun to upload */
-    PLANTS
-};
 
 /* A fault that outlasts the others, and that concerns only some of the work. */
 enum obstacle {
@@ -130,7 +114,7 @@ struct node {
 
 struct world {
     uint64_t random;
-    enum plant plant;
+    int planted; /* enum planted */
     bool traces;
     const char *failure;
     int64_t now_ms;
@@ -138,6 +122,7 @@ struct world {
     bool has_faults, has_fork, has_deletions, has_losses;
     bool has_laggards; /* only leaders compact, and lead long enough to confirm it */
     bool has_appends;
+    bool is_staged;          /* the bucket is a child of a split that hasn't switched yet */
     bool rotates_keys;       /* while faults last, each start of archived takes either key */
     int64_t outage_until_ms; /* all requests fail */
     enum obstacle obstacle;

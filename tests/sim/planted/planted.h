@@ -211,6 +211,20 @@ enum planted {
     PLANT_CLOSED_UNBOUND,     /* a divider closes its log without a bound */
     PLANT_HISTORY_MISSING,    /* a plan adds no history for the children's generation */
     PLANT_GONE_EARLY,         /* an erasure doesn't wait for children and replaced parents */
+    /* tests/sim/archive looks for the rest. These are mistakes of the core's caller, or settings. */
+    PLANT_NO_REWRITES,  /* compaction isn't told */
+    PLANT_ALL_OWN,      /* every chain is found in the log */
+    PLANT_NO_IN_FLIGHT, /* late requests aren't waited for */
+    PLANT_NO_UNDO,      /* replaced objects go at once */
+    PLANT_OWN_ERASED,   /* the leader's compaction counts for all replicas */
+    PLANT_NO_PARTS,     /* emptied prepares aren't told */
+    PLANT_FALSE_STORED, /* a failed put counts as stored */
+    PLANT_STALE_POINT,  /* a leader claims to be sure of a commit index that is old */
+    PLANT_FIRST_PAGE,   /* each page of versions counts as the last */
+    PLANT_NO_TAG,       /* a corrupt object is read back without an error */
+    PLANT_EARLY_STOP,   /* a leader reports a cut that it has only begun to upload */
+    /* This one is in the archive's core. */
+    PLANT_CUT_BEFORE_SWITCH, /* the uploads of a split's children take cuts */
 };
 
 /* The edits add a field `planted` to the configurations and states that a simulator passes here. */
