@@ -71,6 +71,9 @@
 #define SEGMENT_SIZE_MIN (128ull << 10)
 /* Positions have 32 bits, and a segment sometimes has to grow beyond its size. */
 #define SEGMENT_SIZE_MAX (2ull << 30)
+/* A log allocates disk space in steps of at most this size: ahead of its end, and for its next
+ * segment. */
+#define WAL_STEP_MAX (8ull << 20)
 
 /* Metadata + payload of one event, at most; also never more than a quarter of a segment. */
 #define EVENT_BYTES_DEFAULT (8ull << 20)

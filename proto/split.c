@@ -1,5 +1,5 @@
 /* Reads and checks the *plan* of a split, which replaces a store's buckets (the parents) by more of
- * them (the children).
+ * them (the children). Also checks that the wanted count and a node's disk allow a split.
  *
  * In a valid plan both counts are powers of two, there are more children than parents, and the
  * store gets a new generation. Each child has the same number of different nodes, packed as 16-bit
@@ -10,6 +10,11 @@
 
 #include "common/assert.h"
 #include "common/generation.h"
+
+/* The children leave a tenth of a disk to the parents, but no more than RESERVE_BYTES_MAX. */
+#define RESERVE_PART      10U
+#define RESERVE_BYTES_MAX (UINT64_C(1) << 30U)
+#define BYTES_PER_MB      UINT64_C(1000000)
 
 static bool is_power_of_two(uint64_t number);
 static bool has_valid_nodes(const struct msg_split_plan *plan);
@@ -82,6 +87,21 @@ bool split_check_count(uint64_t children, uint32_t parents, uint32_t partition_c
                    ": the store has %" PRIu32 " buckets and %" PRIu32
                    " partitions, and one step multiplies the buckets by %u at most",
                    2 * parents, most, children, parents, partition_count, SPLIT_FACTOR_MAX);
+    return false;
+}
+
+bool split_check_disk(struct split_disk disk, uint64_t needed_bytes, struct buf *why)
+{
+    const uint64_t reserve_bytes = min_u64(disk.size_bytes / RESERVE_PART, RESERVE_BYTES_MAX);
+    if (disk.size_bytes == 0 ||
+        (disk.free_bytes >= reserve_bytes && disk.free_bytes - reserve_bytes >= needed_bytes))
+        return true;
+    buf_printf(why, "its disk has %" PRIu64 " MB free, but ", disk.free_bytes / BYTES_PER_MB);
+    if (needed_bytes > 0)
+        buf_printf(why, "its new buckets need about %" PRIu64 " MB, and ",
+                   ((needed_bytes - 1) / BYTES_PER_MB) + 1);
+    buf_printf(why, "%" PRIu64 " MB must remain for appends: free or add disk space",
+               (reserve_bytes + BYTES_PER_MB - 1) / BYTES_PER_MB);
     return false;
 }
 

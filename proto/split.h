@@ -23,9 +23,11 @@
 #define SPLIT_BUCKET 0U
 /* Each parent's log is read once for each of its children. */
 #define SPLIT_FACTOR_MAX 8U
-/* The last step. It is odd, and no other step reaches it. */
+/* The last step, which is odd. No other step reaches it. */
 #define SPLIT_STEP_SWITCHED  UINT32_MAX
 #define SPLIT_REASON_LEN_MAX 300U
+/* The reason of a plan that `sierradb cluster buckets --cancel` has ended. */
+#define SPLIT_REASON_OPERATOR "the operator has cancelled it"
 /* These folders of the data directory hold the staged replicas, and the replaced parents. */
 #define SPLIT_DIR_NEXT     "next"
 #define SPLIT_DIR_PREVIOUS "previous"
@@ -35,7 +37,7 @@ enum split_phase { SPLIT_OPEN, SPLIT_CANCELLED, SPLIT_SWITCHED };
 
 enum split_change { SPLIT_PLAN, SPLIT_CANCEL, SPLIT_FENCE, SPLIT_RESUME, SPLIT_SWITCH };
 
-/* How far a staged replica is. A node is as far as the least of its replicas. */
+/* How far a staged replica is. A node is as far as its slowest replica. */
 enum split_stage {
     STAGE_FAILED, /* it can't go on, so the plan is cancelled */
     STAGE_COPYING,
@@ -43,12 +45,17 @@ enum split_stage {
     STAGE_READY, /* it would also restart quickly, and its merges have caught up */
 };
 
+/* A file system. A size of 0 means that its figures aren't known. */
+struct split_disk {
+    uint64_t free_bytes, size_bytes;
+};
+
 static inline bool split_is_fenced(uint64_t step)
 {
     return step % 2 == 1;
 }
 
-/* Of two states of plans, the one with the higher revision is newer. Without a plan it is 0. */
+/* Orders the states of plans: a higher revision is newer, and 0 means that there is no plan. */
 static inline uint64_t split_revision(const struct msg_split_plan *plan)
 {
     return (2 * plan->number) + (plan->phase != SPLIT_OPEN);
@@ -60,8 +67,8 @@ static inline uint32_t split_slot(const struct msg_split_plan *plan, uint32_t ch
     return (uint32_t)plan->parents + child;
 }
 
-/* Reads one packed split_plan; its texts are views. False: it is malformed or contradicts itself.
- */
+/* Reads one packed split_plan, whose strings then point into `packed`. Returns false if the plan is
+ * malformed or contradicts itself. */
 bool split_plan_read(struct span packed, struct msg_split_plan *ret_plan) MUST_CHECK;
 /* The checks of split_plan_read. Only a switched plan may lack its nodes. */
 bool split_plan_is_valid(const struct msg_split_plan *plan);
@@ -73,3 +80,6 @@ void split_add_nodes(struct buf *nodes, const struct placement *child);
 /* Whether a store may go from one bucket count to the other. If not, `why` says what would do. */
 bool split_check_count(uint64_t children, uint32_t parents, uint32_t partition_count,
                        struct buf *why);
+/* Whether the disk holds so many more bytes, and then keeps a reserve for the parents' appends. If
+ * not, `why` names the figures. A disk without figures passes. */
+bool split_check_disk(struct split_disk disk, uint64_t needed_bytes, struct buf *why);

@@ -282,10 +282,28 @@ static bool remove_marker(struct archive *archive, uint64_t predecessor)
            archive_fail(archive);
 }
 
+/* A split may be cancelled before its first upload. The node's own generation must be there, or
+ * this may be another archive than the node's. */
+static bool is_never_uploaded(struct archive *archive)
+{
+    struct buf found = {0};
+    bool has_own = false;
+    bool has_wanted = false;
+    const bool is_read = storage_read_generations(archive->storage, &found) == ERR_OK;
+    for (size_t i = 0; i < BUF_COUNT(uint64_t, &found); i++) {
+        has_own |= BUF_ITEMS(uint64_t, &found)[i] == archive->task->own_generation;
+        has_wanted |= BUF_ITEMS(uint64_t, &found)[i] == archive->task->generation;
+    }
+    buf_release(&found);
+    return is_read && has_own && !has_wanted;
+}
+
 int generations_remove(struct archive *archive)
 {
     struct summary summary;
     struct progress progress;
+    if (archive->task->ends_split != 0 && is_never_uploaded(archive))
+        return EXIT_SUCCESS;
     if (!may_remove(archive, &summary))
         return EXIT_FAILURE;
     archive->storage->writes = true; /* the next listing removes unfinished files */
@@ -297,6 +315,8 @@ int generations_remove(struct archive *archive)
     if (!is_removed || !remove_marker(archive, summary.facts.predecessor))
         return EXIT_FAILURE;
     progress_end(&progress);
+    if (archive->task->json && archive->task->ends_split != 0)
+        return EXIT_SUCCESS; /* `cluster buckets` has printed its one line of JSON. */
     if (archive->task->json)
         printf("{\"generation\":\"%s\",\"objects\":%" PRIu64 ",\"bytes\":%" PRIu64 "}\n",
                generation_name(archive->generation).text, summary.objects, summary.bytes);

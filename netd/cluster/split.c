@@ -22,7 +22,7 @@ static void hear_step(struct cluster *cluster, uint64_t step);
 static struct split_word *word_of(struct cluster *cluster, uint32_t node);
 static void describe_self(struct cluster *cluster);
 static bool differ(const struct rec_split_node *a, const struct rec_split_node *b);
-static bool some_node_lags(const struct cluster *cluster);
+static bool some_peer_lags(const struct cluster *cluster);
 
 void split_on_stored(struct cluster *cluster, const struct msg_split_stored *stored)
 {
@@ -134,6 +134,13 @@ void split_tick(struct cluster *cluster, uint64_t now_ms)
     split_update(cluster);
 }
 
+bool split_is_spreading(const struct cluster *cluster)
+{
+    const struct split *split = &cluster->split;
+    return split_revision(&split->stored.plan) < split_revision(&split->newest.plan) ||
+           (cluster->peers != NULL && some_peer_lags(cluster));
+}
+
 /* A replica lends entries only once its own node has stored the plan (bucketd/core/split/source.c).
  * So whoever hears that it has erased something afterwards has heard of the plan, too. */
 bool split_may_have_copies(const struct cluster *cluster, uint32_t node)
@@ -218,7 +225,7 @@ static void describe_self(struct cluster *cluster)
     if (cluster->peers == NULL)
         return;
     own.failure = buf_span(&split->failure);
-    own.plan = some_node_lags(cluster) ? buf_span(&split->newest.packed) : (struct span){0};
+    own.plan = some_peer_lags(cluster) ? buf_span(&split->newest.packed) : (struct span){0};
     split->gossip.len = 0;
     rec_pack_split_node(&split->gossip, &own);
     peers_set_split(cluster->peers, buf_span(&split->gossip));
@@ -233,7 +240,7 @@ static bool differ(const struct rec_split_node *a, const struct rec_split_node *
            a->stage != b->stage || a->closed_step != b->closed_step;
 }
 
-static bool some_node_lags(const struct cluster *cluster)
+static bool some_peer_lags(const struct cluster *cluster)
 {
     const uint64_t revision = split_revision(&cluster->split.newest.plan);
     for (uint32_t node = 0; node < peers_count(cluster->peers); node++) {

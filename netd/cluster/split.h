@@ -93,6 +93,8 @@ void split_on_refused(void *ctx, const struct msg_peer_hello *hello);
 /* Something has changed: tells the others of it, and lets the coordinator act. */
 void split_update(struct cluster *cluster);
 void split_tick(struct cluster *cluster, uint64_t now_ms);
+/* Whether a reachable node, or this one, has yet to store the newest state of the plan. */
+bool split_is_spreading(const struct cluster *cluster);
 /* The node may have erased content outside of its replicas, in children or in replaced parents. */
 bool split_may_have_copies(const struct cluster *cluster, uint32_t node);
 

@@ -1,5 +1,13 @@
-/* `sierradb cluster buckets`: checks that a split can succeed, and has bucket 0 commit its plan, or
- * its cancellation. The data format is raised last, since that prevents a downgrade. */
+/* Serves `sierradb cluster buckets`, which splits the store's buckets (the parents) into more of
+ * them (the children). Any node's netd does that, for one request at a time:
+ *
+ * 1. It checks the count, the members, their archive settings and their free disk space.
+ * 2. It begins the cluster's membership list, and raises the data format. Both prevent a downgrade,
+ *    so they follow all checks. Until the nodes have raised theirs, each tick repeats the request.
+ * 3. It has bucket 0 commit the plan, which names each child's nodes, and then answers.
+ *
+ * --cancel has bucket 0 commit the end of the open plan instead. A request for the count of the
+ * open plan succeeds at once, so that the command can be repeated to watch the progress. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -10,19 +18,19 @@
 #include "proto/archive.h"
 
 #define COMMIT_MS 15000U
-#define NS_PER_S  1000000000U
-/* A child needs so many tenths of its share of the log: indexes, sorted runs, and room to merge. */
+/* A child needs so many tenths of its share of the log, for its indexes and merges too. Sorted runs
+ * that hold the events need more. */
 #define SPACE_TENTHS           15U
 #define SPACE_WITH_RUNS_TENTHS 24U
-/* A log also allocates space ahead of its end, and for its next segment. */
-#define PREALLOCATED_BYTES_MAX (16U << 20)
 
 static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why);
 static void check_nodes(const struct cluster_view *view, struct buf *why);
 static void check_archives(const struct cluster *cluster, const struct cluster_view *view,
                            struct buf *why);
+static void check_disks(struct cluster *cluster, const struct cluster_view *view, uint32_t children,
+                        struct buf *why);
 static void submit_plan(struct cluster *cluster, uint32_t children);
-static uint32_t place(const struct cluster *cluster, uint32_t children, struct buf *nodes);
+static struct placement *place(const struct cluster *cluster, uint32_t children);
 static uint64_t estimate_child(struct cluster *cluster, uint32_t children);
 static uint64_t largest_log(struct cluster *cluster);
 static void on_committed(struct call *call, const struct msg *reply);
@@ -51,7 +59,7 @@ void split_retry_request(struct cluster *cluster)
     if (request->req_id == 0 || split->command.is_running)
         return;
     if (request->change == NODE_CANCEL_BUCKETS && is_open) {
-        plan.reason = span_str("the operator has cancelled it");
+        plan.reason = span_str(SPLIT_REASON_OPERATOR);
         rounds_submit(&split->command, SPLIT_CANCEL, &plan, COMMIT_MS);
     } else if (request->change == NODE_CANCEL_BUCKETS) {
         buf_printf(&why, "no split is under way: the store has %u bucket%s", cluster->bucket_count,
@@ -86,9 +94,12 @@ static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *wh
         check_nodes(&view, why);
     if (why->len == 0)
         check_archives(cluster, &view, why);
+    if (why->len == 0)
+        check_disks(cluster, &view, (uint32_t)children, why);
     view_release(&view);
     const uint64_t now_ms = netd_env_ms(cluster->config.env);
-    /* A list that begins after the format has risen is even at once, and would move the parents. */
+    /* The list begins before the format rises. Otherwise it would have even placement at once, and
+     * the parents would move. */
     return why->len == 0 && formats_are_known(cluster->config.formats, DATA_FORMAT_SPLIT, why) &&
            (cluster->peers == NULL || changes_begin_list(cluster, why)) &&
            formats_ask(cluster->config.formats, DATA_FORMAT_SPLIT, now_ms, why) == FORMAT_READY;
@@ -119,7 +130,7 @@ static void check_nodes(const struct cluster_view *view, struct buf *why)
     }
 }
 
-/* Any node may get a divider, and only its own node can upload that child. */
+/* A child is uploaded by the node that copies it from its parent, and that may be any node. */
 static void check_archives(const struct cluster *cluster, const struct cluster_view *view,
                            struct buf *why)
 {
@@ -133,57 +144,91 @@ static void check_archives(const struct cluster *cluster, const struct cluster_v
     }
 }
 
-/* The lineage compares the times of generations, so the next one must not seem older. */
+/* The free space of other nodes is that of their last heartbeat. Each supervisor checks its disk
+ * again when it gets the plan, and while it copies. */
+static void check_disks(struct cluster *cluster, const struct cluster_view *view, uint32_t children,
+                        struct buf *why)
+{
+    const uint64_t child_bytes = estimate_child(cluster, children);
+    struct placement *wanted = place(cluster, children);
+    struct buf lack = {0};
+    for (uint32_t node = 0; node < view->node_count && why->len == 0; node++) {
+        const struct rec_archive_note note = archive_note_of(view->nodes[node].note);
+        const struct split_disk disk = {note.disk_free_bytes, note.disk_size_bytes};
+        uint64_t needed_bytes = 0;
+        for (uint32_t child = 0; child < children; child++)
+            needed_bytes += placement_has(&wanted[child], node) ? child_bytes : 0;
+        if (needed_bytes > 0 && !split_check_disk(disk, needed_bytes, &lack))
+            buf_printf(why, "node %u: %.*s", node, (int)lack.len, (const char *)lack.ptr);
+    }
+    buf_release(&lack);
+    free(wanted);
+}
+
+/* A generation's name holds its time, by which restores order generations. So the children's must
+ * be later than the parents', even if the clock has gone back. */
 static void submit_plan(struct cluster *cluster, uint32_t children)
 {
     struct netd_env *env = cluster->config.env;
     const uint64_t generation = cluster_generation(cluster);
-    const uint64_t time_s =
-        max_u64(netd_env_wall_ns(env) / NS_PER_S, generation_time_s(generation) + 1);
+    const uint64_t time_s = max_u64(netd_env_wall_s(env), generation_time_s(generation) + 1);
     uint32_t random;
     env->ops->random(env, &random, sizeof random);
+    struct placement *wanted = place(cluster, children);
     struct buf nodes = {0};
-    struct msg_split_plan plan = {.number = cluster->split.newest.plan.number + 1,
-                                  .generation = generation,
-                                  .next_generation = generation_new(time_s, random),
-                                  .parents = cluster->bucket_count,
-                                  .children = children,
-                                  .replicas = place(cluster, children, &nodes),
-                                  .child_bytes = estimate_child(cluster, children)};
-    plan.nodes = buf_span(&nodes);
+    for (uint32_t child = 0; child < children; child++) {
+        ASSERT(wanted[child].count == wanted[0].count);
+        split_add_nodes(&nodes, &wanted[child]);
+    }
+    const struct msg_split_plan plan = {.number = cluster->split.newest.plan.number + 1,
+                                        .generation = generation,
+                                        .next_generation = generation_new(time_s, random),
+                                        .parents = cluster->bucket_count,
+                                        .children = children,
+                                        .replicas = wanted[0].count,
+                                        .nodes = buf_span(&nodes),
+                                        .child_bytes = estimate_child(cluster, children)};
     rounds_submit(&cluster->split.command, SPLIT_PLAN, &plan, COMMIT_MS);
     buf_release(&nodes);
+    free(wanted);
 }
 
-/* The list becomes even with the switch, so the children are built where they will stay. Returns
- * how many replicas each of them has. */
-static uint32_t place(const struct cluster *cluster, uint32_t children, struct buf *nodes)
+/* Returns the nodes of each child, in an array that the caller frees. The switch turns on even
+ * placement, so the children are built where that will keep them. A cluster without a membership
+ * list is about to begin one with the nodes of its bootstrap. */
+static struct placement *place(const struct cluster *cluster, uint32_t children)
 {
+    const struct config *config = cluster->config.config;
     struct placement *wanted = calloc(children, sizeof *wanted);
     ASSERT(wanted != NULL);
-    for (uint32_t child = 0; child < children; child++)
-        wanted[child] = (struct placement){.count = 1, .nodes = {cluster->self}};
-    struct roster even = cluster->roster;
-    even.is_even = true;
-    if (cluster_is_listed(cluster))
-        placement_of_roster(cluster->moves.ranks.list, &even,
-                            cluster->config.config->replication.factor, children, wanted);
-    const uint32_t replicas = wanted[0].count;
-    for (uint32_t child = 0; child < children; child++) {
-        ASSERT(wanted[child].count == replicas);
-        split_add_nodes(nodes, &wanted[child]);
+    if (cluster->peers == NULL && !cluster_is_listed(cluster)) {
+        for (uint32_t child = 0; child < children; child++)
+            wanted[child] = (struct placement){.count = 1, .nodes = {cluster->self}};
+        return wanted;
     }
-    free(wanted);
-    return replicas;
+    const bool is_listed = cluster_is_listed(cluster);
+    enum placement_rank ranks[NODE_COUNT_MAX];
+    struct roster bootstrap = {0};
+    if (!is_listed)
+        roster_add_birth(&bootstrap, config, cluster->config.format);
+    struct roster even = is_listed ? cluster->roster : bootstrap;
+    even.is_even = true;
+    for (uint32_t node = 0; node < even.count; node++)
+        ranks[node] = is_listed ? cluster->moves.ranks.list[node] : RANK_WANTED;
+    placement_of_roster(ranks, &even, config->replication.factor, children, wanted);
+    roster_release(&bootstrap);
+    return wanted;
 }
 
+/* Returns the disk space for one replica of a child, as if all parents were as large as the
+ * largest. A log also allocates space ahead of its end, and for its next segment. */
 static uint64_t estimate_child(struct cluster *cluster, uint32_t children)
 {
     const struct config *config = cluster->config.config;
     const uint64_t tenths =
         config_run_content(config) >= RUN_CONTENT_EVENTS ? SPACE_WITH_RUNS_TENTHS : SPACE_TENTHS;
     const uint64_t share = largest_log(cluster) * cluster->bucket_count / max_u64(children, 1);
-    return (share * tenths / 10) + min_u64(2 * config->segment.size_bytes, PREALLOCATED_BYTES_MAX);
+    return (share * tenths / 10) + (2 * min_u64(config->segment.size_bytes, WAL_STEP_MAX));
 }
 
 static uint64_t largest_log(struct cluster *cluster)

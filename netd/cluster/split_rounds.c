@@ -102,6 +102,7 @@ struct span rounds_report(struct cluster *cluster, struct buf *notes)
     split->report.len = 0;
     if (report.plan.len == 0)
         return report.plan;
+    report.is_spreading = split_is_spreading(cluster);
     if (plan->phase == SPLIT_OPEN) {
         const struct split_tally tally = rounds_tally(cluster);
         explain_wait(cluster, &tally, &wait);

@@ -43,3 +43,8 @@ static inline uint64_t netd_env_wall_ns(struct netd_env *env)
 {
     return env->ops->wall_ns(env);
 }
+
+static inline uint64_t netd_env_wall_s(struct netd_env *env)
+{
+    return netd_env_wall_ns(env) / 1000000000U;
+}

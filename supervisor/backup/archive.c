@@ -24,6 +24,7 @@
 #include "supervisor/files/tree.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
+#include "supervisor/operator/buckets.h"
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/verify.h"
 
@@ -111,6 +112,18 @@ int archive_verify_run(const struct options *options)
         return verify_run(options);
     return run_task(options, options->words[1],
                     (struct msg_archive_task){.task = ARCHIVE_TASK_VERIFY});
+}
+
+static bool remove_unfinished(const struct options *options, uint64_t generation)
+{
+    const struct msg_archive_task task = {
+        .task = ARCHIVE_TASK_REMOVE, .generation = generation, .ends_split = 1};
+    return run_task(options, NULL, task) == EXIT_SUCCESS;
+}
+
+int archive_buckets_run(const struct options *options)
+{
+    return buckets_run(options, remove_unfinished);
 }
 
 /* --- archive restore --- */

@@ -1,4 +1,5 @@
-/* `sierradb archive …`, and `sierradb verify` of an archive. Each returns the exit status. */
+/* `sierradb archive …`, and the other commands that need the archive's storage. Each returns the
+ * exit status. */
 #pragma once
 
 #include "supervisor/operator/options.h"
@@ -8,3 +9,5 @@ int archive_remove_run(const struct options *options);
 int archive_restore_run(const struct options *options);
 /* Verifies an archive, or passes any other argument on to verify_run. */
 int archive_verify_run(const struct options *options);
+/* Runs buckets_run, and lets it remove the generation of a cancelled split. */
+int archive_buckets_run(const struct options *options);

@@ -305,13 +305,16 @@ void archive_pack_note(const struct node *node, struct buf *out)
 {
     struct buf buckets = {0};
     const struct backlog backlog = find_backlog(node, &buckets);
+    const struct split_disk disk = split_measure_disk(node);
     struct rec_archive_note note = {.is_empty = archive_is_empty(node),
                                     .archives = is_on(node),
                                     .are_positions_off = node->archive.are_positions_off,
                                     .lag_ms = backlog.lag_ms,
                                     .error = find_error(node),
                                     .buckets = buf_span(&buckets),
-                                    .checks = buf_span(&node->archive.checks)};
+                                    .checks = buf_span(&node->archive.checks),
+                                    .disk_free_bytes = disk.free_bytes,
+                                    .disk_size_bytes = disk.size_bytes};
     if (is_on(node) && !node->meta->is_unborn) {
         note.recovery = node->archive_health.point.state;
         note.recovery_ms = recovery_age_ms(node);
@@ -321,8 +324,7 @@ void archive_pack_note(const struct node *node, struct buf *out)
     if (archive_stop_is_asked(node))
         rec_pack_archive_stop(&stop, &node->archive_stopping.status);
     note.stop = buf_span(&stop);
-    if (note.is_empty || note.archives)
-        rec_pack_archive_note(out, &note);
+    rec_pack_archive_note(out, &note);
     buf_release(&stop);
     buf_release(&buckets);
 }

@@ -207,7 +207,7 @@ uint64_t archive_pending_bytes(const struct rec_bucketd_state *state,
 void archive_pack_point(const struct node *node, unsigned number, uint64_t req_id, struct buf *out);
 /* The points are those of the buckets that have answered this stats_req. */
 void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer);
-/* One archive_note; nothing where there is nothing to tell. */
+/* Packs one archive_note. */
 void archive_pack_note(const struct node *node, struct buf *out);
 /* Tells netd, if it has changed. */
 void archive_tell_note(struct node *node);
@@ -300,6 +300,8 @@ void split_on_cluster(struct node *node, const struct msg_report_reply *report);
 void split_fill_spec(const struct node *node, uint32_t child, struct process_spec *spec);
 /* For the metrics of the source NODE. */
 void split_print_stats(const struct node *node, struct buf *out);
+/* The present figures of the data directory's file system. */
+struct split_disk split_measure_disk(const struct node *node);
 /* Follows grow_turn, which saves meta.json. Returns when it wants to be called next. */
 uint64_t split_turn(struct node *node, uint64_t now_ms);
 

@@ -272,6 +272,8 @@ static bool ask_change(struct node *node, struct msg_change_req request, uint64_
         /* Keeping a member creates the list, and changes nobody's membership. */
         request = (struct msg_change_req){.change = NODE_KEEP, .node = node->config->node.index};
     }
+    if (request.change == NODE_BUCKETS)
+        archive_tell_note(node); /* netd checks the free disk space that the note names. */
     const uint64_t wait_ms = request.change >= NODE_BUCKETS ? CONTROL_SPLIT_MS_MAX : REPORT_MS_MAX;
     bool opens = request.change == NODE_ADD && node->config->node.count == 1;
     if (request.change > NODE_CANCEL_BUCKETS)

@@ -28,7 +28,6 @@ static unsigned count_own(const struct node *node);
 static void record_next(struct node *node);
 static void start_replicas(struct node *node);
 static bool check_limits(const struct node *node, struct buf *why);
-static bool check_disk(const struct node *node, uint64_t needed_bytes, struct buf *why);
 static void fail(struct node *node, struct buf *why);
 static bool do_buckets_serve(const struct node *node, struct span replicas);
 static void begin_removal(struct node *node, const char *name);
@@ -94,6 +93,16 @@ void split_print_stats(const struct node *node, struct buf *out)
                "split_leftovers %d\n",
                node->meta->bucket_count, is_open, is_open ? node->split.permille / 10 : 0,
                is_open ? node->split.rounds : 0, split_has_leftovers(state));
+}
+
+/* Some file systems don't tell their size. Staged replicas notice by themselves when one is full. */
+struct split_disk split_measure_disk(const struct node *node)
+{
+    struct statvfs info;
+    if (statvfs(node->config->dir, &info) != 0)
+        return (struct split_disk){0};
+    return (struct split_disk){.free_bytes = info.f_bavail * info.f_frsize,
+                               .size_bytes = info.f_blocks * info.f_frsize};
 }
 
 void split_fill_spec(const struct node *node, uint32_t child, struct process_spec *spec)
@@ -169,7 +178,7 @@ static void watch_replicas(struct node *node)
         else if (node->children[i].stats.bucket.is_disk_full)
             buf_printf(&why, "its disk is full: free or add disk space");
     }
-    if (why.len > 0 || (is_any_wanted && !check_disk(node, 0, &why)))
+    if (why.len > 0 || (is_any_wanted && !split_check_disk(split_measure_disk(node), 0, &why)))
         fail(node, &why);
 }
 
@@ -227,9 +236,9 @@ static void record_next(struct node *node)
         (S_ISLNK(other.st_mode) || other.st_dev != own.st_dev))
         buf_printf(&why, "`buckets` in its data directory is a link or a mount point, so it can't "
                          "be replaced: keep the whole directory on one file system");
-    const unsigned count = count_own(node);
+    const uint64_t needed_bytes = count_own(node) * node->meta->split.plan.child_bytes;
     if (why.len == 0 && check_limits(node, &why) &&
-        (count == 0 || check_disk(node, count * node->meta->split.plan.child_bytes, &why)))
+        (needed_bytes == 0 || split_check_disk(split_measure_disk(node), needed_bytes, &why)))
         meta_record_next(node->meta);
     else
         fail(node, &why);
@@ -266,18 +275,6 @@ static bool check_limits(const struct node *node, struct buf *why)
                              why) &&
            allowance_check_files(&both, resources_open_files(), why) == ERR_OK &&
            datadir_check_run_dir(&both, why) == ERR_OK;
-}
-
-/* A file system that doesn't tell its size passes: the replicas themselves notice when it is full.
- */
-static bool check_disk(const struct node *node, uint64_t needed_bytes, struct buf *why)
-{
-    struct statvfs info;
-    if (statvfs(node->config->dir, &info) != 0 || info.f_blocks == 0)
-        return true;
-    const struct split_disk disk = {.free_bytes = info.f_bavail * info.f_frsize,
-                                    .size_bytes = info.f_blocks * info.f_frsize};
-    return split_check_disk(disk, needed_bytes, why);
 }
 
 /* Takes `why`, and keeps its first line. The files stay until the plan is cancelled, because the

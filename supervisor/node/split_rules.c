@@ -11,15 +11,7 @@
  * is gone. So the node never deletes a directory of that name that somebody else has made. */
 #include "supervisor/node/split_rules.h"
 
-#include <inttypes.h>
-
 #include "common/generation.h"
-
-/* The staged replicas leave the parents this part of the disk, but no more than RESERVE_BYTES_MAX.
- */
-#define RESERVE_PART      10U
-#define RESERVE_BYTES_MAX (UINT64_C(1) << 30U)
-#define BYTES_PER_MB      UINT64_C(1000000)
 
 static bool is_of(const struct split_store *store, uint64_t generation);
 
@@ -85,20 +77,6 @@ enum split_chore split_next_chore(const struct split_state *state, const struct 
     if (!split_is_staged(state))
         return CHORE_RECORD_NEXT;
     return facts->has_children ? CHORE_START : CHORE_NONE;
-}
-
-bool split_check_disk(struct split_disk disk, uint64_t needed_bytes, struct buf *why)
-{
-    const uint64_t reserve_bytes = min_u64(disk.size_bytes / RESERVE_PART, RESERVE_BYTES_MAX);
-    if (disk.free_bytes >= reserve_bytes && disk.free_bytes - reserve_bytes >= needed_bytes)
-        return true;
-    buf_printf(why, "its disk has %" PRIu64 " MB free, but ", disk.free_bytes / BYTES_PER_MB);
-    if (needed_bytes > 0)
-        buf_printf(why, "its new buckets need about %" PRIu64 " MB, and ",
-                   ((needed_bytes - 1) / BYTES_PER_MB) + 1);
-    buf_printf(why, "%" PRIu64 " MB must remain for appends: free or add disk space",
-               (reserve_bytes + BYTES_PER_MB - 1) / BYTES_PER_MB);
-    return false;
 }
 
 /* Only the retired directory tells the parents from the children, since both are called DIR/buckets

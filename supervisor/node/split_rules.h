@@ -77,14 +77,6 @@ enum split_chore {
 
 enum split_chore split_next_chore(const struct split_state *state, const struct split_facts *facts);
 
-struct split_disk {
-    uint64_t free_bytes, size_bytes;
-};
-
-/* Whether the disk holds so many more bytes, and then keeps a reserve for the parents' appends. If
- * not, `why` names the figures. */
-bool split_check_disk(struct split_disk disk, uint64_t needed_bytes, struct buf *why);
-
 /* --- The swap --- */
 
 /* Which of the directories exist. */

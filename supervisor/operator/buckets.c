@@ -1,9 +1,14 @@
-/* Asks for a plan, and then polls the cluster's status until the new buckets serve or the plan is
+/* `sierradb cluster buckets` splits a running store's buckets into more of them.
+ *
+ * The command asks for a plan, and then polls the cluster's status until the new buckets serve or the plan is
  * cancelled. The command only watches: the nodes do the work, also without it.
  *
  * The node reloads at the switch, so the command dials again whenever it gets no answer. The node
  * may still report an earlier plan for a moment, so only a plan with a higher number than the one
- * before the request counts. */
+ * before the request counts.
+ *
+ * --cancel ends the open plan. If the store has an archive, the command then waits until the nodes
+ * have stopped uploading the new buckets, and removes their generation. */
 #include "supervisor/operator/buckets.h"
 
 #include <stdio.h>
@@ -14,6 +19,8 @@
 #include "common/cli/terminal.h"
 #include "common/cli/text.h"
 #include "common/config_keys.h"
+#include "common/generation.h"
+#include "proto/split.h"
 #include "supervisor/node/control.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/operate.h"
@@ -21,6 +28,8 @@
 #define POLL_US 200000U
 /* A node that reloads or is restarted answers again within so many polls. */
 #define SILENT_POLLS_MAX 150U
+/* All reachable nodes store a cancel within so many polls. */
+#define CANCEL_POLLS_MAX 150U
 /* In a pipe, a changed state gets a new line after so many polls. */
 #define LINE_POLLS 25U
 #define LINE_LEN   512U
@@ -43,7 +52,9 @@ struct watch {
 static bool parse(const struct options *options, uint64_t *ret_count);
 static bool begin(struct watch *watch, uint64_t count);
 static bool ask_change(struct watch *watch, enum node_change change, uint64_t count);
-static bool cancel(struct watch *watch);
+static bool cancel(struct watch *watch, const struct options *options,
+                   buckets_remove_fn *remove_generation);
+static bool await_uploads_end(struct watch *watch, const json_t *cancelled);
 static bool follow(struct watch *watch);
 static json_t *poll_status(struct watch *watch);
 static enum outcome show(struct watch *watch, const json_t *status);
@@ -51,12 +62,13 @@ static void print_plan(const struct watch *watch, const json_t *plan);
 static void print_state(struct watch *watch, const json_t *plan, size_t leaderless);
 static void print_json(struct watch *watch, const json_t *plan, bool is_serving);
 static void print_end(struct watch *watch, enum outcome outcome, const json_t *plan);
-static void print_removal(const struct watch *watch, const json_t *plan, enum outcome outcome);
-static void print_text(const struct watch *watch, struct buf *text);
+static void print_removal(const struct watch *watch, const json_t *plan, enum outcome outcome,
+ FILE *to);
+static void print_text(const struct watch *watch, struct buf *text, FILE *to);
 static json_int_t number_of(const json_t *object, const char *name);
 static const char *text_of(const json_t *object, const char *name);
 
-int buckets_run(const struct options *options)
+int buckets_run(const struct options *options, buckets_remove_fn *remove_generation)
 {
     struct watch watch = {.is_json = options_get(options, "json") != NULL,
                           .columns = terminal_columns(STDOUT_FILENO)};
@@ -66,7 +78,7 @@ int buckets_run(const struct options *options)
     if (!operate_open(options, &watch.config, &watch.client))
         return EXIT_FAILURE;
     const bool is_done = options_get(options, "cancel") != NULL
-                             ? cancel(&watch)
+                             ? cancel(&watch, options, remove_generation)
                              : begin(&watch, count) && follow(&watch);
     if (watch.client != NULL)
         control_client_close(watch.client);
@@ -114,17 +126,46 @@ static bool ask_change(struct watch *watch, enum node_change change, uint64_t co
     return is_done;
 }
 
-static bool cancel(struct watch *watch)
+/* The cancel has succeeded even if the removal fails, and the operator is then told what to run. */
+static bool cancel(struct watch *watch, const struct options *options,
+                   buckets_remove_fn *remove_generation)
 {
     if (!ask_change(watch, NODE_CANCEL_BUCKETS, 0))
         return false;
     puts(watch->is_json
              ? "{\"phase\":\"cancelled\"}"
              : "cancelled: the store keeps its buckets, and the nodes delete the new ones");
-    json_t *status = watch->is_json ? NULL : poll_status(watch);
-    print_removal(watch, json_object_get(status, "split"), OUTCOME_CANCELLED);
+    (void)fflush(stdout);
+    json_t *status = poll_status(watch);
+    const json_t *plan = json_object_get(status, "split");
+    uint64_t generation;
+    if (status == NULL)
+        fprintf(stderr, "sierradb: the node doesn't answer. If the store has an archive, remove "
+                        "the unfinished split that `sierradb archive list` shows\n");
+    if (generation_parse(text_of(plan, "next_generation"), &generation) &&
+        !(await_uploads_end(watch, plan) && remove_generation(options, generation)))
+        print_removal(watch, plan, OUTCOME_CANCELLED, watch->is_json ? stderr : stdout);
     json_decref(status);
     return true;
+}
+
+/* An upload that ends after the removal would bring the generation back. A node has killed its
+ * uploader by the time it reports that it has stored the cancel. */
+static bool await_uploads_end(struct watch *watch, const json_t *cancelled)
+{
+    bool have_ended = false;
+    while (!have_ended && watch->polls < CANCEL_POLLS_MAX) {
+        json_t *status = poll_status(watch);
+        const json_t *plan = json_object_get(status, "split");
+        have_ended = json_is_false(json_object_get(plan, "spreading")) &&
+                     (number_of(plan, "number") > number_of(cancelled, "number") ||
+                      strcmp(text_of(plan, "phase"), "cancelled") == 0);
+        json_decref(status);
+    }
+    if (!have_ended)
+        fprintf(stderr, "sierradb: some nodes haven't confirmed the cancel, and may still upload: "
+                        "see `sierradb cluster status`\n");
+    return have_ended;
 }
 
 static bool follow(struct watch *watch)
@@ -214,10 +255,10 @@ static void print_plan(const struct watch *watch, const json_t *plan)
         buf_printf(&text, "up to about %s of disk space on each of %zu nodes", bytes,
                    json_array_size(nodes));
     buf_printf(&text, ".");
-    print_text(watch, &text);
+    print_text(watch, &text, stdout);
     buf_printf(&text,
                "Ctrl-C stops only the waiting. To cancel: sierradb cluster buckets --cancel");
-    print_text(watch, &text);
+    print_text(watch, &text, stdout);
 }
 
 /* A terminal has one line that is rewritten. The cursor waits below it, as in
@@ -278,14 +319,15 @@ static void print_end(struct watch *watch, enum outcome outcome, const json_t *p
         buf_printf(&text,
                    "The store has %lld buckets. Settings with a lower bucket.count stay valid.",
                    watch->to);
-        print_text(watch, &text);
+        print_text(watch, &text, stdout);
     }
-    if (!watch->is_json)
-        print_removal(watch, plan, outcome);
+    /* After an operator's cancel, that command removes the generation. */
+    if (!watch->is_json && strcmp(text_of(plan, "reason"), SPLIT_REASON_OPERATOR) != 0)
+        print_removal(watch, plan, outcome, stdout);
 }
 
 /* The plan names its generations only if the store has an archive. */
-static void print_removal(const struct watch *watch, const json_t *plan, enum outcome outcome)
+static void print_removal(const struct watch *watch, const json_t *plan, enum outcome outcome, FILE *to)
 {
     const bool is_cancelled = outcome == OUTCOME_CANCELLED;
     const char *generation = text_of(plan, is_cancelled ? "next_generation" : "generation");
@@ -297,15 +339,15 @@ static void print_removal(const struct watch *watch, const json_t *plan, enum ou
         &text,
         "The archive keeps %s, and erasures wait until you run `sierradb archive remove %s`.",
         is_cancelled ? "what was uploaded of the new buckets" : "the old buckets", generation);
-    print_text(watch, &text);
+    print_text(watch, &text, to);
 }
 
 /* Releases the text. */
-static void print_text(const struct watch *watch, struct buf *text)
+static void print_text(const struct watch *watch, struct buf *text, FILE *to)
 {
     struct buf out = {0};
     text_wrap(&out, buf_span(text), 0, 0, watch->columns);
-    (void)fwrite(out.ptr, 1, out.len, stdout);
+    (void)fwrite(out.ptr, 1, out.len, to);
     buf_release(&out);
     buf_release(text);
 }

@@ -3,5 +3,9 @@
 
 #include "supervisor/operator/options.h"
 
+/* Removes a cancelled split's generation from the archive. Returns false after a message to stderr.
+ */
+typedef bool buckets_remove_fn(const struct options *options, uint64_t generation);
+
 /* words: cluster buckets COUNT, or cluster buckets with --cancel. Returns the exit status. */
-int buckets_run(const struct options *options);
+int buckets_run(const struct options *options, buckets_remove_fn *remove_generation);

@@ -25,6 +25,7 @@ json_t *split_json(const struct msg_cluster_reply *cluster)
                              "waits_for", text_json(report.waits_for), "reason",
                              text_json(plan.reason), "nodes", nodes_json(&plan));
     ASSERT(json != NULL);
+    json_object_set_new(json, "spreading", json_boolean(report.is_spreading != 0));
     if (archive_is_on(cluster)) {
         json_object_set_new(json, "generation", json_string(generation_name(plan.generation).text));
         json_object_set_new(json, "next_generation",

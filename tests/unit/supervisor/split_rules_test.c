@@ -162,6 +162,7 @@ START_TEST(the_disk_keeps_a_reserve_for_the_parents)
     ck_assert(split_check_disk((struct split_disk){60 * MB, 100 * MB}, 50 * MB, &why));
     ck_assert(split_check_disk((struct split_disk){10 * MB, 100 * MB}, 0, &why));
     ck_assert(split_check_disk((struct split_disk){1074 * MB, terabyte}, 0, &why));
+    ck_assert(split_check_disk((struct split_disk){0}, terabyte, &why)); /* an unknown size */
     ck_assert_uint_eq(why.len, 0);
     ck_assert(!split_check_disk((struct split_disk){60 * MB, 100 * MB}, (50 * MB) + 1, &why));
     ck_assert(span_equal(buf_span(&why),

@@ -1,7 +1,9 @@
 """A split of a store with an archive: a total loss at any step, `--until`, erasures, and the old generations."""
 
 import json
+import os
 import shutil
+import signal
 from pathlib import Path
 
 import pytest
@@ -348,6 +350,7 @@ def test_an_empty_store_is_split(make, gate):
 
 @pytest.mark.parametrize("switches", [False, True])
 def test_an_erasure_waits_until_one_generation_remains(make, gate, url, switches):
+    """A split that fails leaves its generation, because no command has cancelled it."""
     (node,), marks = make(1, QUICK_ERASURE), Marks(PEOPLE, 500)
     with node.client() as client:
         marks.store(client)
@@ -356,24 +359,75 @@ def test_an_erasure_waits_until_one_generation_remains(make, gate, url, switches
         successor = successor_of(node, url)
         with node.client() as client:
             marks.erase(client, range(0, 500, 41))
-        if switches:
-            gate.open()
-        else:
-            assert (
-                f"archive remove {successor.name}`"
-                in cli(node, "cluster", "buckets", "--cancel").stdout
-            )
+        gate.open(crashes=not switches)
         assert command.wait(DEADLINE_S) == (0 if switches else 1)
+        left = "initial" if switches else successor.name
+        assert f"`sierradb archive remove {left}`" in command.stdout.read()
     wait_until_clean(node)
     wait_archived(node)
     wait_erasure_blocked(node, "another generation")
     assert ("unfinished split" in cli(node, "archive", "list").stdout) != switches
-    cli(node, "archive", "remove", "initial" if switches else successor.name)
+    cli(node, "archive", "remove", left)
     wait_gone(node)
     assert marks_in(url) == marks.kept()
     assert [path.name for path in url.iterdir()] == [
         successor.name if switches else "initial"
     ]
+
+
+def generations_of(node):
+    return [json.loads(line)["generation"] for line in cli(node, "archive", "list", "--json").stdout.splitlines()]
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_a_cancel_removes_the_unfinished_generation(make, url, count):
+    nodes, marks = make(count, QUICK_ERASURE), Marks(PEOPLE, 500)
+    with nodes[0].client() as client:
+        marks.store(client)
+    wait_archived(nodes[0])
+    with splitting(nodes[0], 4) as command:
+        successor = successor_of(nodes[0], url)
+        with nodes[0].client() as client:
+            marks.erase(client, range(0, 500, 41))
+        done = cli(nodes[-1], "cluster", "buckets", "--cancel")
+        assert f"{successor.name}: removed" in done.stdout
+        assert generations_of(nodes[0]) == ["initial"]
+        assert "archive remove" not in done.stdout + done.stderr + command.stdout.read()
+    wait_gone(nodes[0])
+    assert marks_in(url) == marks.kept()
+    assert not [path for path in successor.rglob("*") if path.is_file()]
+
+
+@pytest.mark.parametrize("has_uploads", [False, True])
+def test_a_cancel_prints_one_line_of_json_with_or_without_uploads(make, url, has_uploads):
+    (node,) = make()
+    fill(node)
+    with splitting(node, 4):
+        successor = successor_of(node, url)
+        if not has_uploads:
+            (uploader,) = (each for each in node.status()["processes"] if each["name"] == "staged-archived")
+            os.kill(uploader["pid"], signal.SIGSTOP)
+            shutil.rmtree(successor)
+        done = cli(node, "cluster", "buckets", "--cancel", "--json")
+    assert (done.stdout, done.stderr) == ('{"phase":"cancelled"}\n', "")
+    assert generations_of(node) == ["initial"]
+
+
+@pytest.mark.parametrize("options", [(), ("--json",)])
+def test_a_cancel_that_cannot_reach_the_archive_names_the_command(make, url, tmp_path, options):
+    """The command's own settings name another archive than the node's."""
+    (node,) = make()
+    fill(node)
+    (other := tmp_path / "other").mkdir()
+    with splitting(node, 4):
+        successor = successor_of(node, url)
+        node.config["archive.url"] = other
+        done = cli(node, "cluster", "buckets", "--cancel", *options)
+        node.config["archive.url"] = url
+    assert "has no archive" in done.stderr
+    assert f"`sierradb archive remove {successor.name}`" in (done.stderr if options else done.stdout)
+    assert generations_of(node) == ["initial", successor.name]
+    cli(node, "archive", "remove", successor.name)
 
 
 def test_all_nodes_need_the_archive(make):

@@ -6,6 +6,7 @@ import re
 import shutil
 import signal
 import subprocess
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -21,6 +22,7 @@ from support.timing import DEADLINE_S
 
 ONE = SMALL_SEGMENTS | {"bucket.count": 1}
 needs_strace = pytest.mark.skipif(shutil.which("strace") is None, reason="needs strace")
+needs_root = pytest.mark.skipif(os.getuid() != 0, reason="needs root, to mount a small disk")
 
 
 def buckets(node, *args, check=True):
@@ -45,6 +47,28 @@ def check_cancelled(node, done, reason):
     assert done.returncode == 1, done.stdout
     assert re.search(f"was cancelled: .*{reason}", done.stderr), done.stderr
     assert split_of(node)["phase"] == "cancelled"
+
+
+def check_refused(nodes, count, pattern):
+    """The first node refuses the split, and no node has a plan, a new data format or a new membership list."""
+    before = [meta_of(node) for node in nodes]
+    done = buckets(nodes[0], count, check=False)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert re.fullmatch(f"sierradb: {pattern} must remain for appends: free or add disk space\n", done.stderr)
+    assert [meta_of(node) for node in nodes] == before
+    assert split_of(nodes[0]) == {}
+
+
+@contextmanager
+def small_disk(node, size):
+    """The directory of a node that hasn't started yet is a file system of this size."""
+    os.mkdir(node.dir)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "sierradb-test", node.dir], check=True)
+    try:
+        yield
+    finally:
+        node.kill()
+        subprocess.run(["umount", "--lazy", node.dir], check=True)
 
 
 def ended(command):
@@ -221,8 +245,8 @@ def test_a_restart_with_settings_that_do_not_fit_cancels_the_plan(gated, change,
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(os.getuid() != 0, reason="needs root, to mount a small disk")
-def test_the_children_leave_the_parents_room_on_the_disk(start, gate):
+@needs_root
+def test_a_full_disk_refuses_the_split_and_one_that_fills_later_cancels_it(start, gate):
     node = start(ONE, build=gate.build, wait=None)
     ballast = Path(node.dir, "ballast")
 
@@ -230,36 +254,51 @@ def test_the_children_leave_the_parents_room_on_the_disk(start, gate):
         ballast.unlink(missing_ok=True)
         ballast.write_bytes(bytes(shutil.disk_usage(node.dir).free - size))
 
-    os.mkdir(node.dir)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64m", "sierradb-test", node.dir], check=True)
-    try:
+    with small_disk(node, "64m"):
         stored = fill(node.start(), 6000)
         node.stop()  # A bucket reports its size at its start, and otherwise with a delay.
         node.start()
         leave_free(8_000_000)
-        check_cancelled(node, buckets(node, 4, check=False), r"has [78] MB free, but its new buckets need about \d+ MB")
+        check_refused([node], 4, r"node 0: its disk has [78] MB free, but its new buckets need about \d+ MB, and 7 MB")
         ballast.unlink()
         with splitting(node, 4) as command:
             leave_free(4_000_000)
             check_cancelled(node, ended(command), r"has \d MB free, but 7 MB must remain for appends")
         wait_until_clean(node)
         check_serves(node, stored, 1)
-    finally:
-        node.kill()
-        subprocess.run(["umount", "--lazy", node.dir], check=True)
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(os.getuid() != 0, reason="needs root, to mount a small disk")
+@needs_root
 def test_an_empty_store_needs_room_for_what_its_new_logs_allocate(start):
     node = start({"bucket.count": 1}, wait=None)
-    os.mkdir(node.dir)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=100m", "sierradb-test", node.dir], check=True)
-    try:
-        check_cancelled(node.start(), buckets(node, 8, check=False), r"its new buckets need about 13\d MB")
-    finally:
-        node.kill()
-        subprocess.run(["umount", "--lazy", node.dir], check=True)
+    with small_disk(node, "100m"):
+        node.start()
+        check_refused([node], 8, r"node 0: its disk has \d+ MB free, but its new buckets need about 13\d MB, and 11 MB")
+
+
+@pytest.mark.slow
+@needs_root
+@pytest.mark.parametrize("factor", [2, 3])
+def test_the_disk_of_another_node_refuses_the_split(start, next_port, factor):
+    """A cluster with two replicas has no membership list yet, and must not begin one."""
+    addresses = [f"127.0.0.1:{next_port()}" for _ in range(3)]
+    config = {"bucket.count": 1, "replication.factor": factor, "cluster.secret": "5c1e0b7a93d24f68"}
+    config["network.peers"] = ",".join(addresses)
+    nodes = [
+        start(config | {"node.index": index, "network.cluster_address": address}, wait=None)
+        for index, address in enumerate(addresses)
+    ]
+    with small_disk(nodes[2], "100m"):
+        for node in nodes:
+            node.start(wait=False)
+        for node in nodes:
+            fill(node.wait_ready(), 10)
+            waited(node)
+        wait_for("the disk's figures", lambda: "disk_free_bytes" in waited(nodes[0])["nodes"][2], every=0.1)
+        assert ("nodes" in meta_of(nodes[0])) == (factor == 3)
+        check_refused(nodes, 8, r"node 2: its disk has \d+ MB free, but its new buckets need about 13\d MB, and 11 MB")
+        buckets(nodes[0], 2)
 
 
 @pytest.mark.slow
