@@ -1,4 +1,11 @@
-/* Joins a bucket with split/: its messages, its link to netd, and its two places in a turn. */
+/* Connects a bucket with split/, its part in a split, which builds more buckets from the present
+ * ones while the store runs. This file passes on netd's messages, and turn.c calls it twice in each
+ * iteration of the event loop: before the log is written, and after Raft may have committed.
+ *
+ * A *staged* replica (config.staged_plan) belongs to a new bucket: it copies the old one's entries
+ * if it leads, and reports its progress. Any other replica follows the split's *step*, a counter
+ * that fences its log against writes while it is odd. A replica of SPLIT_BUCKET, whose log decides
+ * the step, reports it to netd instead. Both calls return when they want to be called next. */
 #include "bucketd/core/bucket_internal.h"
 
 static void on_unfenced(void *ctx);
@@ -33,6 +40,7 @@ void splitting_on_message(struct bucket *bucket, uint32_t link, const struct msg
 {
     struct split *split = &bucket->split;
     if (msg->tag == TAG_split_step) {
+        /* Clients wait during a fence, so a new step ends the pause between two requests. */
         if (msg->u.split_step.step != split->heard.step && split->divider.state == DIVIDER_RESTS)
             split->divider.due_ns = 0;
         split->heard = msg->u.split_step;

@@ -1,8 +1,13 @@
-/* Spreads what bucket 0 has committed about a split.
+/* Spreads what bucket 0 (SPLIT_BUCKET) has committed about a split, which replaces the store's
+ * buckets (parents) by more of them (children). The *plan* names the children's nodes, and its
+ * *revision* rises when it is cancelled, switched or replaced. The *step* is a counter that only
+ * rises, and fences the parents against writes while it is odd. split.words has each node's last
+ * gossip about both, and about its progress.
  *
- * A plan comes from the local replica of SPLIT_BUCKET or by gossip. It goes to the supervisor, and
- * counts here as stored when that returns it. Gossip carries the plan itself only while some live
- * node hasn't stored it. A step needs no storing, and goes straight to the local buckets.
+ * A plan comes from the local replica of SPLIT_BUCKET or by gossip. netd offers it to the
+ * supervisor, and counts it as stored when that returns it. Gossip carries the plan itself only
+ * while some live node hasn't stored it. A step needs no storing, and goes straight to the local
+ * buckets.
  *
  * This file never concludes from a step that the switch has happened, because it may not know to
  * which plan that step belongs. Only a replica of SPLIT_BUCKET does, or a node that has swapped. */
@@ -91,8 +96,8 @@ void split_on_gossip(struct cluster *cluster, uint32_t node, struct span records
 }
 
 /* Nodes with different bucket counts have no session, so a node that has missed the switch learns
- * of it here. It obeys only if the switch began in its own generation, or if it has nothing to
- * lose. So a store that was restored into more buckets can't make anybody delete data. */
+ * of it here. The node obeys only if the switch began in its own generation, or if it has nothing
+ * to lose. So a store that was restored into more buckets can't make anybody delete data. */
 void split_on_refused(void *ctx, const struct msg_peer_hello *hello)
 {
     struct cluster *cluster = ctx;
@@ -102,6 +107,7 @@ void split_on_refused(void *ctx, const struct msg_peer_hello *hello)
                                         .next_generation = hello->generation,
                                         .parents = cluster->bucket_count,
                                         .children = hello->bucket_count};
+    /* The hello has its parents' generation plus 1, and 0 if its store was never split. */
     const bool is_empty =
         generation == GENERATION_NONE || (!cluster->config.has_data && !cluster_is_listed(cluster));
     if (hello->parent_generation != 0 && (hello->parent_generation - 1 == generation || is_empty) &&
@@ -141,8 +147,9 @@ bool split_is_spreading(const struct cluster *cluster)
            (cluster->peers != NULL && some_peer_lags(cluster));
 }
 
-/* A replica lends entries only once its own node has stored the plan (bucketd/core/split/source.c).
- * So whoever hears that it has erased something afterwards has heard of the plan, too. */
+/* Erasures count as waiting while this is true. A parent's replica gives its entries to a child
+ * only once its own node has stored the plan (bucketd/core/split/source.c). So whoever hears that
+ * it has erased something afterwards has heard of the plan, too. */
 bool split_may_have_copies(const struct cluster *cluster, uint32_t node)
 {
     const struct split *split = &cluster->split;
@@ -165,7 +172,7 @@ static void hear_plan(struct cluster *cluster, const struct msg_split_plan *plan
         offer(cluster, &split->newest.plan);
 }
 
-/* That is a plan for these buckets, or the one that has made them. */
+/* Accepts a plan that splits the present buckets, and the one that has made them. */
 static bool is_of_this_store(const struct cluster *cluster, const struct msg_split_plan *plan)
 {
     const uint64_t generation = cluster_generation(cluster);
@@ -209,7 +216,8 @@ static struct split_word *word_of(struct cluster *cluster, uint32_t node)
     return &split->words[node];
 }
 
-/* All but the progress is told at once, because clients may be waiting for it. */
+/* Updates this node's gossip. A change that `differ` sees is sent at once, because clients may be
+ * waiting for it. The percentage waits for the next heartbeat. */
 static void describe_self(struct cluster *cluster)
 {
     struct split *split = &cluster->split;

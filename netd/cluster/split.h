@@ -1,4 +1,8 @@
-/* netd's parts in a split, whose protocol proto/split.h describes.
+/* netd's parts in a split, which builds more buckets (children) from the present ones (parents)
+ * while the store runs. Bucket 0 commits the *plan*, which names each child's nodes, and the
+ * *step*, a counter that fences the parents against writes while it is odd. Each fence is a
+ * *round*, an attempt to switch. Until then a child's replicas are *staged*, and one of them, the
+ * *divider*, copies its parent's entries. proto/split.h has the protocol.
  *
  *   split.c           Keeps the newest plan and step, and passes them between bucket 0's replica,
  *                     the other nodes, the supervisor and the local buckets.
@@ -15,7 +19,7 @@
 
 struct cluster;
 
-/* A plan with its own bytes. Without any, `plan` is all zero. */
+/* A plan, and the bytes that its strings point into. Without bytes, `plan` is all zero. */
 struct kept_plan {
     struct buf packed;
     struct msg_split_plan plan;
@@ -23,7 +27,7 @@ struct kept_plan {
 
 /* A child of the stored plan, as far as this node has to do with it. */
 struct staged {
-    /* A divider's request for entries. It is first, so that its callback can cast it to the
+    /* A divider's request for entries. The field is first, so that its callback can cast it to the
      * struct. */
     struct call call;
     struct cluster *cluster;
@@ -81,21 +85,21 @@ struct split_tally {
 };
 
 /* --- split.c --- */
-/* split_stored from the supervisor. */
+/* Takes the supervisor's word on what it has stored. */
 void split_on_stored(struct cluster *cluster, const struct msg_split_stored *stored);
-/* split_plan or split_step from the local replica of SPLIT_BUCKET. */
+/* Takes a split_plan or split_step from the local replica of SPLIT_BUCKET. */
 void split_on_committed(struct cluster *cluster, const struct msg *msg);
 /* A local bucket's process is new, and knows no step. */
 void split_on_local(struct cluster *cluster, uint32_t bucket);
 void split_on_gossip(struct cluster *cluster, uint32_t node, struct span records);
-/* The callback of peers_callbacks for a refused hello. */
+/* Is called for a peer's hello that was refused, since it may tell of a missed switch. */
 void split_on_refused(void *ctx, const struct msg_peer_hello *hello);
-/* Something has changed: tells the others of it, and lets the coordinator act. */
+/* Tells the other nodes what has changed, and lets the coordinator act. */
 void split_update(struct cluster *cluster);
 void split_tick(struct cluster *cluster, uint64_t now_ms);
 /* Whether a reachable node, or this one, has yet to store the newest state of the plan. */
 bool split_is_spreading(const struct cluster *cluster);
-/* The node may have erased content outside of its replicas, in children or in replaced parents. */
+/* Whether the node's staged children or replaced parents may still hold erased content. */
 bool split_may_have_copies(const struct cluster *cluster, uint32_t node);
 
 /* --- split_staged.c --- */
@@ -105,14 +109,14 @@ void staged_end(struct cluster *cluster);
 /* The link to a staged replica is new, or lost. `slot` is above all buckets (split_slot). */
 void staged_on_local(struct cluster *cluster, uint32_t slot);
 void staged_on_local_message(struct cluster *cluster, uint32_t slot, const struct msg *msg);
-/* An item from another node that is for no bucket. */
+/* Takes another node's message whose address is above all buckets, and so a staged replica's. */
 void staged_on_item(struct cluster *cluster, uint32_t address, const struct msg_relay *relay);
 /* Adds what the staged replicas contribute to this node's gossip. */
 void staged_describe(const struct cluster *cluster, struct rec_split_node *own);
 void staged_tell_step(struct cluster *cluster, bool is_near);
 
 /* --- split_rounds.c --- */
-/* Only while the newest plan is open. */
+/* Call it only while the newest plan is open. */
 struct split_tally rounds_tally(const struct cluster *cluster);
 void rounds_coordinate(struct cluster *cluster, const struct split_tally *tally);
 /* Returns a report_split record, or nothing without a plan, and adds a note while one is open. The
@@ -122,7 +126,7 @@ void rounds_submit(struct split_call *call, enum split_change change,
                    const struct msg_split_plan *plan, uint64_t timeout_ms);
 
 /* --- split_requests.c --- */
-/* NODE_BUCKETS or NODE_CANCEL_BUCKETS. The supervisor gets its answer now or later. */
+/* Takes NODE_BUCKETS or NODE_CANCEL_BUCKETS. The supervisor gets its answer now or later. */
 void split_on_request(struct cluster *cluster, const struct msg_change_req *request);
 /* Call it at each tick, since a request may have to wait for the data format. */
 void split_retry_request(struct cluster *cluster);

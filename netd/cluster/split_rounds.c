@@ -1,9 +1,12 @@
-/* The coordinator of a split, and what the operator is told of it.
+/* The coordinator of a split, and what the operator is told of it. A split builds more buckets
+ * (children) from the present ones. A child's replicas are *staged* until the switch, and the first
+ * of them, its *divider*, copies the old bucket's entries.
  *
- * Each node tallies what all nodes have said, but only the one that leads SPLIT_BUCKET acts on it.
- * It begins a round when every staged replica is ready, and switches when every divider has closed
- * its log at the round's step. Otherwise it lifts the fence after ROUND_MS, and the pause before
- * the next round doubles. It cancels a plan that can't succeed.
+ * Each node tallies the gossip of all nodes, but only the one that leads SPLIT_BUCKET acts on it.
+ * When every staged replica is ready, it begins a *round*: it raises the *step*, a counter that
+ * fences the old buckets against writes while it is odd. It switches when every divider has copied
+ * all entries up to that fence (closed_step). Otherwise it lifts the fence after ROUND_MS, and the
+ * pause before the next round doubles. It cancels a plan that can't succeed.
  *
  * The bucket checks each change against its log, so a coordinator with old news does no harm. */
 #include <inttypes.h>
@@ -12,7 +15,7 @@
 
 #define ROUND_MS       1500U
 #define PAUSE_MS_MIN   1000U
-#define PAUSE_DOUBLING 6U /* at most, which makes about a minute */
+#define PAUSE_DOUBLING 6U /* The pause doubles at most so often, to about a minute. */
 #define CALL_MS        1000U
 
 static enum split_stage stage_of(const struct cluster *cluster, uint32_t node);

@@ -1,9 +1,13 @@
-/* Connects this node's staged replicas with the rest of the cluster.
+/* Connects this node's *staged* replicas with the rest of the cluster. They belong to the new
+ * buckets (children) of a split, and serve no clients until the switch. One replica of each child,
+ * its *divider*, copies the entries of the old bucket (its parent). A local process has a *slot*:
+ * the bucket count plus its child's number.
  *
- * Their Raft messages travel as items whose address names the plan and the child, so that replicas
- * of two plans never meet. A divider's requests for entries become ordinary reads of the parent,
- * for which the router chooses a replica. A local process counts only once it has said that it
- * belongs to the stored plan: one of a cancelled plan may still be linked. */
+ * The replicas' Raft messages travel between nodes with an address that names the plan and the
+ * child, so that replicas of two plans never meet. A divider's requests for entries become ordinary
+ * reads of the parent, for which the router chooses a replica. A local process counts only once it
+ * has said that it belongs to the stored plan (has_told): one of a cancelled plan may still be
+ * linked. This file also sums up the replicas' progress for the gossip. */
 #include <stdlib.h>
 
 #include "common/partition_map.h"
@@ -88,6 +92,7 @@ void staged_on_item(struct cluster *cluster, uint32_t address, const struct msg_
         msg_pack_relay(out, relay);
 }
 
+/* The node is as far as its slowest replica. A node without dividers has closed every step. */
 void staged_describe(const struct cluster *cluster, struct rec_split_node *own)
 {
     const struct split *split = &cluster->split;
@@ -112,7 +117,8 @@ void staged_describe(const struct cluster *cluster, struct rec_split_node *own)
         own->stage = STAGE_FAILED;
 }
 
-/* The dividers that are still copying share the node's rate limit. */
+/* Tells each replica the split's step, if that or its rate has changed. The dividers that are still
+ * copying share the node's rate limit. A share is rounded up, because 0 would mean no limit. */
 void staged_tell_step(struct cluster *cluster, bool is_near)
 {
     struct split *split = &cluster->split;

@@ -1,5 +1,14 @@
-/* The changes that a split makes to meta.json (split_rules.h). Each function changes the JSON and
- * meta->split alike. meta_plan.h has the layout. */
+/* The changes that a split makes to meta.json, whose object "split" has:
+ *
+ *   plan               the newest plan for replacing the buckets (parents) by more (children)
+ *   next               DIR/next holds children of this generation, and these have begun their logs
+ *   previous           DIR/previous holds replaced parents, or is about to
+ *   swapping           the store has switched, but the directories may not be renamed yet
+ *   parent_generation  the store's generation before its last switch
+ *
+ * Most functions change the JSON and meta->split alike, and leave the saving to the caller. Only
+ * meta_switch writes the file, and the node then reloads. A plan with the number 0 is a switch that
+ * the node has missed, and has learned of from a peer's hello. */
 #include "common/assert.h"
 #include "common/data_format.h"
 #include "common/generation.h"
@@ -11,7 +20,7 @@ static json_t *logs_after(const struct meta *meta, const struct msg_split_plan *
 
 /* An empty node obeys any switch that a hello tells of, as if it began in the node's own
  * generation. If the node passed that on, a store that really has this generation would delete its
- * buckets. */
+ * buckets. So a plan from a hello records no parent_generation. */
 void meta_set_plan(struct meta *meta, const struct msg_split_plan *plan)
 {
     json_t *json = changed_json(meta);
@@ -95,7 +104,7 @@ void meta_add_staged_log(struct meta *meta, uint32_t child)
         meta->unsaved |= json_array_append_new(staged_logs(meta), json_integer(child)) == 0;
 }
 
-/* Returns the object for a change. */
+/* Returns the object "split", and marks the file as unsaved. */
 static json_t *changed_json(struct meta *meta)
 {
     if (json_object_get(meta->json, "split") == NULL)
@@ -109,8 +118,9 @@ static json_t *staged_logs(const struct meta *meta)
     return json_object_get(json_object_get(json_object_get(meta->json, "split"), "next"), "logs");
 }
 
-/* A single node has divided every child itself. If one of them is missing, that is a loss, and it
- * must not begin an empty log while the parents are deleted. */
+/* Returns the children that must have a log here after the switch. A single node has built every
+ * child itself. If one of them is missing, that is a loss, and the node must not begin an empty log
+ * while the parents are deleted. */
 static json_t *logs_after(const struct meta *meta, const struct msg_split_plan *plan)
 {
     const bool is_single = meta->node_count == 1 && !meta->listed;

@@ -1,5 +1,11 @@
-/* The running node's part in a split (proto/split.h): it stores the plans that netd passes on, runs
- * the staged replicas, reloads at the switch, and removes what is left over. split_rules.c decides.
+/* The supervisor's part in a split, which builds more buckets (children) from the present ones
+ * (parents) while the node runs. split_rules.c decides, and this file acts:
+ *
+ * 1. It stores each *plan* from netd in meta.json. The plan names the nodes of each child.
+ * 2. It checks its limits and its disk, and runs its *staged* replicas of the children in DIR/next.
+ *    If they can't go on, it reports a failure, for which the cluster cancels the plan.
+ * 3. At the switch it writes meta.json and reloads. The parents then move to DIR/previous.
+ * 4. A thread removes DIR/next after a cancel, and DIR/previous once the children serve.
  *
  * netd acts on a plan only when split_stored brings it back, and that message names only a plan
  * that is on the disk. Staged processes run only for the newest plan: any change of it kills them.
@@ -16,7 +22,7 @@
 #include "supervisor/node/allowance.h"
 #include "supervisor/node/internal.h"
 
-/* The disk is examined so often while staged replicas write to it, and so is a running removal. */
+/* The interval at which the staged replicas, their disk and a running removal are checked. */
 #define LOOK_MS 100U
 /* A switch or a removal that the disk has refused is tried again after this time. */
 #define RETRY_MS 2000U
@@ -95,7 +101,7 @@ void split_print_stats(const struct node *node, struct buf *out)
                is_open ? node->split.rounds : 0, split_has_leftovers(state));
 }
 
-/* Some file systems don't tell their size. Staged replicas notice by themselves when one is full. */
+/* Some file systems don't tell their size. Staged replicas notice when such a one is full. */
 struct split_disk split_measure_disk(const struct node *node)
 {
     struct statvfs info;
@@ -140,8 +146,8 @@ uint64_t split_turn(struct node *node, uint64_t now_ms)
     return is_active ? split->look_ms : UINT64_MAX;
 }
 
-/* The parents are fenced for good, so a node that can't write the file has nothing to do but to try
- * again. */
+/* The parents never take another write, so a node that can't write the file has nothing to do but
+ * to try again. */
 static void try_switch(struct node *node, uint64_t now_ms)
 {
     struct msg_split_plan plan;
@@ -217,8 +223,9 @@ static unsigned count_own(const struct node *node)
     return split_own_children(&node->meta->split.plan, node->meta->node_index, children);
 }
 
-/* The swap renames DIR/buckets, which fails if that is a mount point, and would leave the parents'
- * files behind if it is a link. */
+/* Checks that the node can do its part, and records DIR/next in meta.json. The switch renames
+ * DIR/buckets, which fails if that is a mount point, and would leave the parents' files behind if
+ * it is a link. */
 static void record_next(struct node *node)
 {
     static const char *const names[] = {SPLIT_DIR_NEXT, SPLIT_DIR_PREVIOUS};
@@ -262,6 +269,7 @@ static void start_replicas(struct node *node)
         supervisor_stage(&node->supervisor, children[i], node_now_ms());
 }
 
+/* Open files and the sockets' paths must suffice for the parents and the children together. */
 static bool check_limits(const struct node *node, struct buf *why)
 {
     const struct meta *meta = node->meta;

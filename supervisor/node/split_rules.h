@@ -1,4 +1,7 @@
-/* What the supervisor decides about a split (proto/split.h). Pure; split.c and swap.c act on it.
+/* What the supervisor decides about a split, in which *parent* buckets are replaced by more
+ * *children*. The functions are pure; split.c and swap.c act on their results. The children's
+ * *staged* replicas are built in DIR/next, and the *swap* after the switch moves the parents to
+ * DIR/previous. Each switch or restore gives the store a new *generation*.
  *
  * meta.json records DIR/next and DIR/previous before either is created, and forgets it only after
  * it is durably gone. So the file alone says what each directory holds, and the node never deletes
@@ -13,7 +16,7 @@
 
 /* What meta.json says about splits. */
 struct split_state {
-    struct msg_split_plan plan; /* the newest one; all zero: none */
+    struct msg_split_plan plan; /* the newest plan; all zero: none */
     uint64_t next_generation;   /* of the files in DIR/next; GENERATION_NONE: there are none */
     uint64_t parent_generation; /* before the last switch; GENERATION_NONE: none is known */
     bool has_previous;          /* DIR/previous holds parents, or is about to */
@@ -94,6 +97,6 @@ enum swap_step {
     SWAP_PROMOTE,      /* DIR/next/buckets becomes DIR/buckets */
 };
 
-/* generation: the store's, as meta.json has it. */
+/* `generation` is the store's, as meta.json has it. */
 enum swap_step swap_next_step(const struct split_state *state, uint64_t generation,
                               struct swap_dirs dirs);

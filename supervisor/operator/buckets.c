@@ -1,7 +1,7 @@
 /* `sierradb cluster buckets` splits a running store's buckets into more of them.
  *
- * The command asks for a plan, and then polls the cluster's status until the new buckets serve or the plan is
- * cancelled. The command only watches: the nodes do the work, also without it.
+ * The command asks for a plan, and then polls the cluster's status until the new buckets serve or
+ * the plan is cancelled. The command only watches: the nodes do the work, also without it.
  *
  * The node reloads at the switch, so the command dials again whenever it gets no answer. The node
  * may still report an earlier plan for a moment, so only a plan with a higher number than the one
@@ -63,7 +63,7 @@ static void print_state(struct watch *watch, const json_t *plan, size_t leaderle
 static void print_json(struct watch *watch, const json_t *plan, bool is_serving);
 static void print_end(struct watch *watch, enum outcome outcome, const json_t *plan);
 static void print_removal(const struct watch *watch, const json_t *plan, enum outcome outcome,
- FILE *to);
+                          FILE *to);
 static void print_text(const struct watch *watch, struct buf *text, FILE *to);
 static json_int_t number_of(const json_t *object, const char *name);
 static const char *text_of(const json_t *object, const char *name);
@@ -327,7 +327,8 @@ static void print_end(struct watch *watch, enum outcome outcome, const json_t *p
 }
 
 /* The plan names its generations only if the store has an archive. */
-static void print_removal(const struct watch *watch, const json_t *plan, enum outcome outcome, FILE *to)
+static void print_removal(const struct watch *watch, const json_t *plan, enum outcome outcome,
+                          FILE *to)
 {
     const bool is_cancelled = outcome == OUTCOME_CANCELLED;
     const char *generation = text_of(plan, is_cancelled ? "next_generation" : "generation");

@@ -3,8 +3,7 @@
 
 #include "supervisor/operator/options.h"
 
-/* Removes a cancelled split's generation from the archive. Returns false after a message to stderr.
- */
+/* Removes a cancelled split's generation from the archive. Returns false after a message. */
 typedef bool buckets_remove_fn(const struct options *options, uint64_t generation);
 
 /* words: cluster buckets COUNT, or cluster buckets with --cancel. Returns the exit status. */

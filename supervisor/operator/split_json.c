@@ -1,4 +1,7 @@
-/* Scripts rely on the keys: none may be renamed or left out. */
+/* Shows the newest plan of a split, which gives a running store more buckets, as the JSON object
+ * that `cluster status --json`, `cluster buckets` and the console use. The generations, which name
+ * the old and the new buckets' folders in the archive, appear only if the store has one. Scripts
+ * rely on the keys: none may be renamed or left out. */
 #include "supervisor/operator/split_json.h"
 
 #include "common/assert.h"
@@ -34,7 +37,7 @@ json_t *split_json(const struct msg_cluster_reply *cluster)
     return json;
 }
 
-/* The nodes that get new buckets, each with their number and the disk space that they need. */
+/* Lists the nodes that get new buckets, with the count and the disk space of those. */
 static json_t *nodes_json(const struct msg_split_plan *plan)
 {
     uint32_t counts[NODE_COUNT_MAX] = {0};
@@ -54,7 +57,7 @@ static json_t *nodes_json(const struct msg_split_plan *plan)
     return nodes;
 }
 
-/* A text that isn't UTF-8 becomes an empty one. */
+/* A string that isn't UTF-8 becomes an empty one. */
 static json_t *text_json(struct span text)
 {
     json_t *json = json_stringn((const char *)text.ptr, text.len);

@@ -1,4 +1,9 @@
-"""A store gets more buckets while clients use all its features (`sierradb cluster buckets`)."""
+"""A store gets more buckets while clients use all its features (`sierradb cluster buckets`).
+
+Each scenario runs real nodes, three with 4 buckets unless it says otherwise, under the trial's writers, readers and
+subscribers. The nodes build the new buckets in DIR/next, switch to them together, and delete the old ones from
+DIR/previous. At the end, the clients' history is compared with what the nodes hold, and clients may have met only
+errors that a library retries. A split without faults may pause the appends for PAUSE_S_MAX."""
 
 import contextlib
 import os
@@ -49,7 +54,7 @@ def leftovers(node: ClusterNode) -> list[str]:
 
 
 def wait_switched(trial: Trial, count: int) -> None:
-    """All nodes that run serve the new buckets, and have removed the old ones."""
+    """Waits until all running nodes serve the new buckets, and have removed the old ones."""
     cluster = trial.cluster
     for node in cluster.alive():
         wait_for(
@@ -62,7 +67,7 @@ def wait_switched(trial: Trial, count: int) -> None:
 
 
 def split(trial: Trial, count: int) -> tuple[int, int]:
-    """Returns when it began and ended."""
+    """Splits the store, and returns the times at which that began and ended."""
     start = trial.fault(f"split into {count} buckets")
     done = command(trial.cluster.nodes[-1], "buckets", count)
     trial.expect(done.returncode == 0, f"the command succeeds: {done.stdout}{done.stderr}")
@@ -71,6 +76,7 @@ def split(trial: Trial, count: int) -> tuple[int, int]:
 
 
 def finish(trial: Trial, spans: list[tuple[int, int]]) -> None:
+    """Judges the trial, and the longest pause of appends within each of these spans of time."""
     trial.cluster.wait_settled()
     trial.healed()
     trial.finish()
@@ -83,7 +89,7 @@ def finish(trial: Trial, spans: list[tuple[int, int]]) -> None:
 
 @contextlib.contextmanager
 def bank_and_order(trial: Trial) -> Iterator[None]:
-    """Transfers over several buckets, and readers of the global order, which are judged at the end."""
+    """Runs bank transfers over several buckets and readers of the global order, and judges both at the end."""
     nodes = trial.cluster.nodes
     with BankLoad(nodes, trial.seed) as bank, OrderedLoad(nodes, trial.seed) as ordered:
         for load in bank, ordered:
@@ -154,6 +160,7 @@ def split_cancelled(trial: Trial) -> None:
     wait_for("the files are removed", lambda: not any(map(leftovers, nodes)), every=0.1)
 
     watcher = begin(nodes[0], 16)
+    # Each of the 16 new buckets begins with one segment, so a further one shows that the copying is under way.
     wait_for("the others have entries", lambda: all(staged_segments(node) > 16 for node in nodes), every=0.1)
     trial.fault("node 2 loses its disk")
     nodes[2].kill()

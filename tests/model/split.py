@@ -3,7 +3,13 @@
 
 tests/model/split.py [--deep] [--only NAME]... [--trace RULE]
 
-Explores each scene with all rules, then once without each rule. A case passes if nothing is violated with all rules,
+A split builds new buckets (children) from the old ones (parents). Bucket 0 commits a plan, and each child's first
+replica, the divider, copies its parent's log. In a round, bucket 0 raises a counter, the step, which fences a log
+against writes while it is odd. Each divider then closes its log at that fence and reports. The coordinator switches if
+all have reported, and each node swaps its parents for the children. Otherwise writes resume.
+
+A scene is a small cluster with its faults, and a rule is one precaution of the protocol (SCENES, RULES). This program
+explores each scene with all rules, then once without each rule. A case passes if nothing is violated with all rules,
 or if something is without its rule. The last line is "N passed, N failed".
 
 The parents' Raft is taken as given (bucket.pml checks it): a new leader has the committed entries and any part of the
@@ -92,7 +98,7 @@ class Parent(NamedTuple):
     """A parent's leader."""
     log: tuple[Entry, ...]
     commit: int
-    step: int  # in its memory
+    step: int  # as the leader has it in memory, which differs from its log only without some rule
 
 
 class Copy(NamedTuple):

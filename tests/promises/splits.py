@@ -1,4 +1,7 @@
-"""More buckets while the store runs (docs/operate/cluster.md). The next steps go on beside the copy and the switch."""
+"""Steps of the random test of the manual's promises (machine.py) that split the store's buckets while it runs.
+
+A step only begins the split, and records it in `store.split`, so the following steps go on beside the copy and the
+switch. Store.finish_split waits for its end and judges it. A *sequel* is what happens right after the start."""
 
 import json
 import subprocess
@@ -15,7 +18,7 @@ SEQUELS = ("nothing", "nothing", "nothing", "cancel", "lost disk", "wait")
 
 
 def split(world: World, factor: int, sequel: str, node: Node) -> None:
-    """The operator interrupts the command as soon as it shows the plan. node: the one that may lose its disk."""
+    """Multiplies the buckets by `factor`, if the store allows that. `node` loses its disk in the sequel "lost disk"."""
     store = world.store
     store.finish_split()
     count = min(store.buckets * factor, PARTITIONS)
@@ -39,7 +42,7 @@ def split(world: World, factor: int, sequel: str, node: Node) -> None:
 
 
 def begin(world: World, count: int) -> str | None:
-    """Returns the refusal."""
+    """Runs the command, and ends it as soon as it shows the plan. Returns its refusal, or None."""
     store = world.store
     words = [store.node.binary, "-d", store.node.dir, "cluster", "buckets", str(count), "--json"]
     with subprocess.Popen(words, env=store.node.environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE,

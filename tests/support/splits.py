@@ -1,8 +1,11 @@
-"""A split that a test holds open, and what a node shows of it.
+"""Holds a split (`sierradb cluster buckets`) open for a test, and reads what a node shows of it.
+
+A split builds new buckets (children) from the old ones (parents) in *staged* replicas, and switches only when all of
+those are ready. A Gate keeps one of them from starting.
 
 gate = Gate(tmp_path / "gate", parents=4)
 node = start(config, build=gate.build)
-with splitting(node, 16) as command:    # the plan stays open: its last staged replica can't start
+with splitting(node, 16) as command:    # the plan stays open: the replicas of child 1 can't start
     gate.open()"""
 
 import json
@@ -17,7 +20,10 @@ from .wrapper import wrapped_build
 
 
 class Gate:
-    """A build in which the staged replica of child 1 waits for the test before it runs."""
+    """A build in which the staged replica of child 1 waits for the test before it runs.
+
+    A script wraps bucketd, and knows that replica by its index and by its socket, which is numbered after the
+    parents'."""
 
     def __init__(self, folder: Path, parents: int) -> None:
         folder.mkdir()
@@ -44,7 +50,7 @@ def meta_of(node: Node) -> dict[str, Any]:
 
 
 def split_of(node: Node) -> dict[str, Any]:
-    """The newest plan in `cluster status --json`; empty if there is none, or the node doesn't answer."""
+    """Returns the newest plan in `cluster status --json`, or {} if there is none or the node doesn't answer."""
     done = node.cli("cluster", "status", "--json", "-d", node.dir, check=False)
     return json.loads(done.stdout or "{}").get("split", {})
 

@@ -1,5 +1,8 @@
-"""`cluster buckets` waits for the last old node. Until it is used, a node can go back to the old version. Then a
-cluster and an archive that the old version made are split under load, and a restore has all events."""
+"""Upgrades a cluster with an archive from an old release, node by node under load, and then splits its buckets.
+
+`cluster buckets` is refused while a node runs the old release. The upgrade alone keeps the data format, so a node can
+still be downgraded. The split raises the format on all nodes, a restore from the archive has all events, and the old
+release then refuses the data."""
 
 import os
 

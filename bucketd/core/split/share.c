@@ -1,4 +1,17 @@
-/* Writes a child's share of each entry of its parent (share.h). */
+/* Divides a bucket (the parent) into several (the children), for `restore --buckets` and for a
+ * split. The caller passes each entry of the parent's log in order, and this file appends one
+ * child's *share* of it to that child's log:
+ *
+ * - A transaction goes to the child with its partition. Its bytes stay, except that an event of
+ *   `$deletions` names its own index in the log, which changes.
+ * - A BOUND, the promise that later events have higher positions, goes to every child.
+ * - A change of a consumer group goes to the children that have its partition, or else its group.
+ * - A PREPARE of a two-phase commit is divided by its keys. Its SETTLED goes where it went.
+ * - Raft's entries and a split's steps go to no child.
+ *
+ * Events keep their positions, which the child itself might not have been allowed to assign. A
+ * BOUND of POSITION_OLD_END says so once in each term. An *emptied* event or prepare has lost its
+ * content to compaction. */
 #include "bucketd/core/split/share.h"
 
 #include <inttypes.h>
@@ -67,8 +80,9 @@ enum err share_entry(struct share *share, const struct wal_entry *entry, uint64_
     return ERR_INVALID;
 }
 
-/* Only a record of `$deletions` can grow, since it is compressed anew. A list of changes can't:
- * whatever the child's changes state, the parent's have stated before them. */
+/* Returns the most bytes that share_entry writes for this entry. Only a record of `$deletions` can
+ * grow, since it is compressed anew. A list of changes can't: whatever the child's changes state,
+ * the parent's have stated before them. */
 uint64_t share_bound(const struct wal_entry *entry)
 {
     struct event_read event;
@@ -108,8 +122,8 @@ static enum err add_transaction(struct share *share, const struct wal_entry *ent
     return err == ERR_OK ? add_events(share, entry, emptied) : err;
 }
 
-/* A transaction acknowledges only events with the tag of its own partition key. Another partition
- * would take a collision of tags. */
+/* Checks that the consumer groups' events which a transaction acknowledges lie in the same child.
+ * They have the hash of its own partition key, so only a collision puts one elsewhere. */
 static bool acknowledges_own(const struct wal_entry *entry, uint32_t bucket_count)
 {
     struct change_reader reader = changes_read(wal_entry_changes(entry));
@@ -121,7 +135,7 @@ static bool acknowledges_own(const struct wal_entry *entry, uint32_t bucket_coun
     return true;
 }
 
-/* A record that has been trimmed no longer says what it did. */
+/* An emptied event of `$deletions` no longer says what it did, so it counts as an erasure. */
 static bool may_erase(const struct event_view *event)
 {
     bool erases =
@@ -132,6 +146,8 @@ static bool may_erase(const struct event_view *event)
     return erases;
 }
 
+/* Writes a mark with the index of the erasure that follows it. Clients' receipts name an erasure by
+ * its index in the parent, and the marks keep them from being confirmed early. */
 static enum err mark_erasure(struct share *share, uint64_t term)
 {
     const uint64_t mark_idx = share->log.last(share->log.ctx).idx + 1;
@@ -155,8 +171,9 @@ static enum err add_events(struct share *share, const struct wal_entry *entry, u
     return log->add_transaction(log->ctx, buf_span(&share->bytes), 0);
 }
 
-/* Writes the event into share->bytes. `sierradb deletions` compares "entry" with how far each
- * replica has carried out its erasures (proto/deletion.h). */
+/* Writes the event into share->bytes, with `idx` as "entry", its metadata's first key. `sierradb
+ * deletions` compares "entry" with how far each replica has carried out its erasures
+ * (proto/deletion.h). */
 static bool renumber_deletion(struct share *share, struct event_read *event, uint64_t idx)
 {
     const struct event_view *view = &event->view;
@@ -207,6 +224,7 @@ static bool renumber_deletion(struct share *share, struct event_read *event, uin
 
 /* --- transactions over several keys --- */
 
+/* An emptied prepare has lost its keys, so every child gets it. */
 static enum err add_prepare(struct share *share, const struct wal_entry *entry, uint64_t term)
 {
     struct prepare prepare;
@@ -236,7 +254,7 @@ static enum err add_settled(struct share *share, const struct wal_entry *entry, 
     return share->log.add_short(share->log.ctx, ENTRY_SETTLED, term, buf_span(&share->bytes));
 }
 
-/* False: the child got nothing of that prepare. */
+/* Returns false if the child got nothing of that prepare. */
 static bool forget_open(struct share *share, const struct uuid *transaction_id)
 {
     struct uuid *open = BUF_ITEMS(struct uuid, &share->open);
@@ -263,7 +281,7 @@ static enum err add_changes(struct share *share, const struct wal_entry *entry, 
                : share->log.add_short(share->log.ctx, ENTRY_GROUP, term, buf_span(bytes));
 }
 
-/* Puts the child's changes into share->changes. False: they are malformed. */
+/* Puts the child's changes into share->changes. Returns false if the entry's are malformed. */
 static bool share_changes(struct share *share, const struct wal_entry *entry)
 {
     struct change_reader reader = changes_read(wal_entry_changes(entry));
@@ -280,7 +298,8 @@ static bool share_changes(struct share *share, const struct wal_entry *entry)
     return !reader.at.bad;
 }
 
-/* A child numbers its entries anew, so the ages that name entries would reach later events. */
+/* An age records when the log had reached a point: an entry's index or, later, a position. Returns
+ * the ages from the first position on, because a child numbers its entries anew. */
 static struct span ages_of_positions(struct span ages)
 {
     struct recorded_age age;

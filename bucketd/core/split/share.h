@@ -1,5 +1,6 @@
-/* Decides what a child gets of each entry in its parent's log. `restore --buckets` (division.h) and
- * a split (divider.c) both use these rules, and differ only in where the entries go.
+/* Decides what a new bucket (a child) gets of each entry in the log of the bucket that is divided
+ * (its parent). `restore --buckets` (division.h) and a split (divider.c) both use these rules, and
+ * differ only in where the entries go.
  *
  *   a transaction   goes to the child with its partition, byte for byte. Only "entry" in the
  *                   metadata of `$deletions` changes: it is the event's idx in the child.
@@ -10,13 +11,14 @@
  *                   changes but those of other partitions. Groups and consumers keep their numbers,
  *                   which acknowledgements in transactions refer to
  *   PREPARE         a child gets the keys and acknowledgements of its partitions, if there are any.
- *                   One that is emptied doesn't say where its parts are, and goes to all
+ *                   One that compaction has emptied no longer names them, and goes to all
  *   SETTLED         goes to the children that got some of its prepare, with their own changes
  *   NOOP, CONFIG    belong to the parent's Raft group, and are left to the caller
  *   STEP            concerns only the parent
  *
- * Positions stay, so they lie in the parent's lane, which is wider than the child's. A BOUND of
- * POSITION_OLD_END, which binds nobody, says so before the first such event of each term. */
+ * Positions stay, so they lie in the parent's *lane*, the set of positions that a bucket may
+ * assign, which is wider than the child's. A BOUND of POSITION_OLD_END, which promises nothing,
+ * says so before the first such event of each term. */
 #pragma once
 
 #include "bucketd/core/groups/changes.h"
@@ -26,9 +28,9 @@
 struct share_log {
     void *ctx;
     struct wal_point (*last)(void *ctx);
-    /* body: what stands behind the entry's term (log/format.h). */
+    /* Adds an entry that is no transaction. `body` is what follows its term (log/format.h). */
     enum err (*add_short)(void *ctx, enum entry_kind kind, uint64_t term, struct span body);
-    /* The records of a transaction, of which `emptied` have lost their content. */
+    /* Adds the records of a transaction, of which `emptied` have lost their content. */
     enum err (*add_transaction)(void *ctx, struct span records, uint32_t emptied);
 };
 
@@ -39,7 +41,7 @@ struct share {
     bool marks_erasures;
 
     bool has_marks;       /* a CHANGE_DIVIDED was written */
-    uint64_t marked_term; /* the last that has the BOUND for the parent's lane */
+    uint64_t marked_term; /* the last term with the BOUND for the parent's lane */
     bool has_group[GROUPS_MAX];
     struct buf open; /* struct uuid: the transactions of the child's prepares that aren't settled */
     struct changes changes;

@@ -1,4 +1,7 @@
-/* Divides a prepare by its keys. */
+/* Divides a *prepare*, the log entry with a bucket's part of a two-phase commit, when that bucket
+ * is divided into several (its children). A prepare lists the partition keys that the transaction
+ * concerns, and the consumer groups' events that it acknowledges. A child gets those that lie in
+ * its partitions, with all other fields unchanged, or no entry if there are none. */
 #include "bucketd/core/split/share_prepare.h"
 
 #include "common/partition_map.h"

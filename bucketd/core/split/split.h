@@ -1,4 +1,8 @@
-/* A bucket's parts in a split, whose protocol proto/split.h describes.
+/* A bucket's parts in a split, which builds more buckets (children) from the present ones (parents)
+ * while the store runs. A child's replicas are *staged* until the switch: they serve no clients,
+ * and only one, the *divider*, may lead. Each log has a *step*, a counter that *fences* it against
+ * writes while it is odd. The log of SPLIT_BUCKET decides on the plan and the steps, at the request
+ * of a netd, the coordinator. proto/split.h has the protocol.
  *
  *   steps.c    A parent's leader copies committed steps into its log. The leader of SPLIT_BUCKET
  *              also takes the coordinator's changes, and its replicas tell netd what is committed.
@@ -15,7 +19,8 @@
 #include "bucketd/core/log/history.h"
 #include "proto/split.h"
 
-/* A parent's read for one child. It is kept, since the next one goes on at the same place. */
+/* A parent's read of its log for one child. The struct is kept, since the child's next request goes
+ * on at the same place. */
 struct source_read {
     struct history_read read;
     struct split *split;
@@ -54,16 +59,16 @@ struct split {
     uint64_t staged_plan;           /* as in struct bucket_config */
 
     uint32_t netd_link;          /* 0: there is none */
-    struct msg_split_step heard; /* the last one from netd */
+    struct msg_split_step heard; /* the last step from netd */
     uint32_t told_step;          /* SPLIT_BUCKET: the committed step that netd knows */
     struct source_read *sources[SPLIT_FACTOR_MAX]; /* by child; NULL: it hasn't asked */
     struct divider divider;
     const char *failure;            /* why this staged replica can't go on; NULL: it can */
-    struct msg_split_progress told; /* as netd knows it */
+    struct msg_split_progress told; /* the progress that netd knows */
     bool has_told;
 };
 
-/* False: split_turn has nothing to do. This is the only cost of a turn without a split. */
+/* Whether the event loop must call these files. Without a split, this test is their only cost. */
 static inline bool split_has_work(const struct split *split)
 {
     return split->heard.step != 0 || split->staged_plan != 0 ||
@@ -72,9 +77,9 @@ static inline bool split_has_work(const struct split *split)
 
 /* --- steps.c --- */
 void steps_on_request(struct split *split, uint32_t link, const struct msg_split_req *req);
-/* Before raft's turn, so that a new entry leaves in the same turn. */
+/* Copies netd's step into the log. Call it before raft's turn, which then sends the new entry. */
 void steps_follow(struct split *split);
-/* After raft's turn, which may have committed something. */
+/* Tells netd the committed plan and step. Call it after raft's turn, which may commit them. */
 void steps_tell(struct split *split);
 
 /* --- source.c --- */
@@ -82,14 +87,14 @@ void source_on_request(struct split *split, uint32_t link, const struct msg_spli
 void source_release(struct split *split);
 
 /* --- divider.c --- */
-/* A split_entries_reply or a fail_reply. */
+/* Takes a split_entries_reply or a fail_reply. */
 void divider_on_reply(struct split *split, const struct msg *msg);
-/* Returns the next wanted time. */
+/* Returns when it wants to be called next. */
 uint64_t divider_turn(struct split *split, uint64_t now_ns);
 /* The step of the last fence up to which all of the parent is committed here; 0: there is none. */
 uint64_t divider_closed_step(const struct split *split);
 void divider_release(struct divider *divider);
 
 /* --- stage.c --- */
-/* At the end of a staged replica's turn. Returns the next wanted time. */
+/* Ends a staged replica's turn. Returns when it wants to be called next. */
 uint64_t stage_turn(struct split *split, uint64_t now_ns, bool merges_are_behind);

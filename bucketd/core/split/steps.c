@@ -1,9 +1,16 @@
-/* Writes the steps and the plans of a split into a parent's log.
+/* Writes the plans and the steps of a split into the log of an old bucket (a parent).
  *
- * Only the leader of SPLIT_BUCKET decides, and it checks each change against the end of its log,
- * uncommitted entries included. So a cancel lies at an even step, a fence after an open plan, and a
- * switch directly after the fence for which the coordinator has collected the reports. Nobody else
- * learns of a change before it is committed. */
+ * A *plan* names the new buckets and their nodes. A log's *step* is a counter that only rises, and
+ * *fences* the log against writes while it is odd. SPLIT_STEP_SWITCHED fences it for good, and puts
+ * the new buckets in service.
+ *
+ * Only the leader of SPLIT_BUCKET decides, at the request of netd's coordinator. It checks each
+ * change against the end of its log, uncommitted entries included. So a cancel lies at an even
+ * step, a fence after an open plan, and a switch directly after the fence for which the coordinator
+ * has collected the reports. Nobody else learns of a change before it is committed. The leaders of
+ * the other buckets then copy the step from netd into their logs.
+ *
+ * The plan is stored like a change of a consumer group, so the groups' ledger has it. */
 #include "bucketd/core/split/split.h"
 
 #include <inttypes.h>
@@ -41,7 +48,7 @@ void steps_on_request(struct split *split, uint32_t link, const struct msg_split
 }
 
 /* A request may be repeated. If the log already has its change, or has gone past it, nothing is
- * written. ERR_AGAIN: it may succeed later. */
+ * written. ERR_AGAIN means that the request may succeed later. */
 static enum err decide(struct split *split, const struct msg_split_req *req, const char **ret_why)
 {
     struct events *events = split->events;
@@ -86,14 +93,16 @@ static enum err decide(struct split *split, const struct msg_split_req *req, con
         last.reason = wanted.reason;
         return write_plan(split, &last, (struct span){0});
     }
+    /* A fence needs an even step and a switch an odd one, and both the step that netd has seen. */
     if (req->step != step || step == SPLIT_STEP_SWITCHED ||
         split_is_fenced(step) == (req->change == SPLIT_FENCE))
         return ERR_OK;
     return write_step(split, req->change == SPLIT_SWITCH ? SPLIT_STEP_SWITCHED : step + 1);
 }
 
-/* A restore trusts checkpoints only if its backup's generation is among the store's histories
- * (proto/lineage.c). So the children's generation gets a history that shares every position. */
+/* A restore trusts readers' checkpoints only if its backup's generation is among the store's
+ * histories (proto/lineage.c). So the children's generation gets a history that shares every
+ * position. */
 static enum err begin_plan(struct split *split, const struct groups *groups,
                            struct msg_split_plan plan, uint32_t random)
 {

@@ -36,7 +36,8 @@ static void disturb(struct world *world)
         log_append(world, &world->histories[0]);
     if (world->has_deletions && draw(world, 60) == 0)
         log_compact(world, world->has_laggards ? leader : &world->nodes[draw(world, REPLICAS)]);
-    if (leader->stop_until_ms == 0 && !world->is_staged && draw(world, world->has_laggards ? 800 : 200) == 0)
+    if (leader->stop_until_ms == 0 && !world->is_staged &&
+        draw(world, world->has_laggards ? 800 : 200) == 0)
         node_stop(world, leader);
     if (leader->stop_until_ms == 0 &&
         draw(world, world->has_laggards ? 400 : 100) == 0) { /* a failover or a restart */
@@ -186,9 +187,10 @@ static const char *run_seed(uint64_t seed, enum planted plant, bool traces)
  * prints all names instead. */
 static int find_plant(const char *name)
 {
-    static const char *const names[] = {
-        "no-rewrites",  "all-own",     "no-in-flight", "no-undo", "own-erased", "no-parts",
-        "false-stored", "stale-point", "first-page",   "no-tag",  "early-stop", "cut-before-switch"};
+    static const char *const names[] = {"no-rewrites",  "all-own",     "no-in-flight",
+                                        "no-undo",      "own-erased",  "no-parts",
+                                        "false-stored", "stale-point", "first-page",
+                                        "no-tag",       "early-stop",  "cut-before-switch"};
     const char *failure = NULL;
     if (!CAN_PLANT && strcmp(name, "list") != 0) {
         fputs(PLANTED_BUILD_NEEDED, stderr);

@@ -1,11 +1,15 @@
-/* An operator who gives the store more buckets, and faults that aim at the steps of that split.
+/* Part of the simulator of whole nodes: an operator who gives the store more buckets, and faults
+ * that aim at the steps of that split.
  *
  * The operator asks at any node until the store has the wanted count, and may cancel a plan or two
- * on the way. A fence lasts milliseconds, so a storm would rarely meet one. Each step of the
- * protocol therefore draws a fault of its own, also for a while after the storm.
+ * on the way. The fence, in which the old buckets take no writes before the switch, lasts only
+ * milliseconds, so the run's period of random faults (the storm) would rarely hit one. Each step of
+ * the protocol therefore draws a fault of its own, an *ambush*, also for a while after the storm.
  *
  * Once the faults have ended, the split must end. Only the operator or a broken disk may cancel a
- * plan. Without faults, the probes must get on through the switch. */
+ * plan. In a *calm* run the operator begins only after the faults, and the clients that probe for
+ * progress must get on through the switch. PICK chooses among its values, and chances are per
+ * million. */
 #include <stdio.h>
 
 #include "tests/sim/nodes/world.h"
@@ -158,7 +162,8 @@ static void lay_ambush(struct machine *machine, uint64_t within_ns)
     sched_after(&world->sched, prng_below(prng, within_ns), ambush, world, node);
 }
 
-/* The next healing ends what these faults begin. */
+/* Stalls the node's supervisor, breaks its disk, or strikes with one of the run's kinds of faults.
+ * The simulator's next healing ends what these faults begin. */
 static void ambush(void *ctx, uint64_t node)
 {
     struct world *world = ctx;
@@ -200,8 +205,8 @@ static void break_disk(struct machine *machine)
         flip_bit(machine);
 }
 
-/* Corrupts the first segment of each of the node's logs that has left it. The file after a log's
- * newest segment may be one that is only prepared. */
+/* Flips a bit in the first segment of about half of the node's logs that have sealed it. Only a
+ * third segment proves that, because the file after the newest one may be merely preallocated. */
 static void flip_bit(struct machine *machine)
 {
     static const char *const first = "segments/0000000000/data.evts";

@@ -211,7 +211,7 @@ enum planted {
     PLANT_CLOSED_UNBOUND,     /* a divider closes its log without a bound */
     PLANT_HISTORY_MISSING,    /* a plan adds no history for the children's generation */
     PLANT_GONE_EARLY,         /* an erasure doesn't wait for children and replaced parents */
-    /* tests/sim/archive looks for the rest. These are mistakes of the core's caller, or settings. */
+    /* tests/sim/archive looks for the rest. These lie in the core's caller, or in settings. */
     PLANT_NO_REWRITES,  /* compaction isn't told */
     PLANT_ALL_OWN,      /* every chain is found in the log */
     PLANT_NO_IN_FLIGHT, /* late requests aren't waited for */

@@ -1,4 +1,13 @@
-/* A single node's parent and one of its two children, with this test in netd's place. */
+/* Tests a bucket's part in a split, with two real bucket cores on disks in memory: the only bucket
+ * of a single node (the parent), and one of the two that replace it (the child). The test takes
+ * netd's place: it asks for the split's changes, and passes messages between the two.
+ *
+ * The parent's *step* is a counter that fences its log against appends while it is odd. The child
+ * is a *divider*: it copies its share of the parent's entries, and *closes* a step when it has all
+ * of them up to that fence.
+ *
+ * Each test begins with 100 events, spread evenly over 4 partitions, an open plan with the number
+ * 1, step 0, and an empty child. */
 #include "bucketd/core/log/format.h"
 #include "common/generation.h"
 #include "common/position.h"
@@ -11,11 +20,11 @@
 #define NOW             (1800000000000ULL * POSITIONS_PER_MS)
 #define NEXT_GENERATION (UINT64_C(1800000000) << 24)
 #define PARTITIONS      4U
-#define CHILD           1U /* It gets the odd partitions. */
+#define CHILD           1U /* This child gets the odd partitions. */
 
 static struct bucket_run *parent, *child;
 static struct msg_split_progress progress;
-static uint64_t step; /* as the parent has told it */
+static uint64_t step; /* the last step that the parent has reported */
 
 /* Returns the last message with this tag, or one whose tag is 0. */
 static struct msg last_of(const struct bucket_run *run, enum msg_tag tag)
@@ -80,7 +89,7 @@ static void append(uint32_t count)
     }
 }
 
-/* Sends one append. Unless it is stored, it waits in the parent. */
+/* Sends one append, and returns whether it was answered. One that meets a fence keeps waiting. */
 static bool takes_append(struct bucket_run *run, uint32_t partition)
 {
     run->out.len = 0;
@@ -164,6 +173,8 @@ START_TEST(a_fence_holds_appends_until_it_is_lifted)
 }
 END_TEST
 
+/* The appends fill the segment with the steps, so recovery finds the step only in the checkpoint at
+ * the start of a later one. */
 START_TEST(a_checkpoint_keeps_the_step)
 {
     change(SPLIT_FENCE);
@@ -187,6 +198,7 @@ START_TEST(a_change_for_another_step_or_plan_does_nothing)
 }
 END_TEST
 
+/* The first iteration switches, and the second one resumes and cancels. */
 START_TEST(a_cancel_and_the_switch_exclude_each_other)
 {
     change(SPLIT_FENCE);
@@ -240,7 +252,8 @@ START_TEST(a_divider_goes_on_after_each_restart)
 }
 END_TEST
 
-/* The parent's last event is its sibling's, so only the closing bound puts the child above it. */
+/* The parent's last event belongs to the other child, so only the bound that closes the step makes
+ * this child assign higher positions. The child has 51 of the 103 events, and one of its own. */
 START_TEST(a_child_is_closed_at_the_fence_above_all_positions)
 {
     copy_all();
@@ -264,6 +277,8 @@ START_TEST(a_child_is_closed_at_the_fence_above_all_positions)
 }
 END_TEST
 
+/* A reader's checkpoint names a history of the store. The plan adds the children's history, so the
+ * checkpoint stays valid when a restore from their backup begins yet another. */
 START_TEST(a_checkpoint_outlasts_a_restore_of_the_children)
 {
     send(parent,

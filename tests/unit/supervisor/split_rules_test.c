@@ -1,5 +1,9 @@
-/* The supervisor's rules of a split: which plans it takes, what it does next, and the disk's room.
- */
+/* Tests the supervisor's pure rules of a split, which replaces buckets (parents) by more
+ * (children): which plans it stores or switches to, which chore comes next, and how much disk space
+ * it needs.
+ *
+ * All plans split 2 buckets of the generation OWN into 4 of the generation NEXT. A plan with the
+ * number 0 is a *bare* switch without nodes, as a node learns it from a peer's hello. */
 #include "common/generation.h"
 #include "supervisor/node/split_rules.h"
 #include "tests/unit/run.h"
@@ -125,7 +129,7 @@ START_TEST(a_node_gets_the_children_that_name_it)
 }
 END_TEST
 
-/* Every combination of a state and the facts keeps the rules that protect files. */
+/* Tries every combination: 3 phases, 3 owners of DIR/next, and 6 flags. */
 START_TEST(no_chore_touches_what_is_needed_or_runs_on_what_is_not_saved)
 {
     const uint64_t nexts[] = {NO_DIR, NEXT, OTHER};
@@ -155,6 +159,7 @@ START_TEST(no_chore_touches_what_is_needed_or_runs_on_what_is_not_saved)
 }
 END_TEST
 
+/* The reserve is a tenth of the disk, and 1 GiB (1,073.7 MB) at most. */
 START_TEST(the_disk_keeps_a_reserve_for_the_parents)
 {
     struct buf why = {0};

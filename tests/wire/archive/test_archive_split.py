@@ -1,4 +1,9 @@
-"""A split of a store with an archive: a total loss at any step, `--until`, erasures, and the old generations."""
+"""A split of a store with an archive: a total loss at any step, `--until`, erasures, and the old generations.
+
+A *generation* is a store's folder in the archive, and the first one is called "initial". A split uploads its new
+buckets (children) into another, the *successor*. A *cut* is a position up to which a restore gets all events, and
+the successor gets its first one only after the switch. Each store begins with one bucket and a directory as its
+archive. A Gate holds the split open by keeping child 1 from starting."""
 
 import json
 import os
@@ -90,7 +95,7 @@ def wait_whole(nodes, buckets=1):
 
 
 def fill(node, count=300):
-    """The archive has these events afterwards."""
+    """Appends events, and returns them once the archive has them."""
     with node.client() as client:
         stored = append(client, shop(count), "x" * 500)
     wait_archived(node)
@@ -131,6 +136,7 @@ def cuts_in(folder):
 
 
 def lose(nodes):
+    """Kills the nodes, and deletes their data and their logs."""
     for node in nodes:
         node.kill()
     for node in nodes:
@@ -139,7 +145,7 @@ def lose(nodes):
 
 
 def bring_back(nodes, *args):
-    """The nodes start empty, with their old settings. Returns the number of buckets."""
+    """Starts the empty nodes with their old settings, restores the archive, and returns the number of buckets."""
     for node in nodes:
         node.start(wait=False)
     for node in nodes:

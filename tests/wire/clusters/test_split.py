@@ -1,4 +1,9 @@
-"""`sierradb cluster buckets` on a single node: the command, and the supervisor's part in a split."""
+"""`sierradb cluster buckets`, mostly on a single node: the command, and the supervisor's part in a split.
+
+A split commits a *plan*, and builds the new buckets (children) in DIR/next, in *staged* processes. It then switches
+to them, moves the old ones (parents) to DIR/previous (the *swap*), and deletes them. A Gate holds the plan open by
+keeping one staged process from starting. The fixture `node` has 4 buckets and 32 partitions. Most other nodes begin
+with one bucket and small segments."""
 
 import json
 import os
@@ -35,7 +40,7 @@ def fill(node, count=600):
 
 
 def check_serves(node, stored, count):
-    """The node has exactly these events in so many buckets, and takes more."""
+    """Checks that the node has exactly these events in so many buckets, and takes more."""
     with node.client() as client:
         assert read_all(client) == sorted(stored)
         more = append(client, shop(101))
@@ -271,6 +276,7 @@ def test_a_full_disk_refuses_the_split_and_one_that_fills_later_cancels_it(start
 @pytest.mark.slow
 @needs_root
 def test_an_empty_store_needs_room_for_what_its_new_logs_allocate(start):
+    """Each of the 8 logs preallocates 16 MiB, and a tenth of the disk stays free."""
     node = start({"bucket.count": 1}, wait=None)
     with small_disk(node, "100m"):
         node.start()
@@ -316,7 +322,7 @@ def test_a_node_that_cannot_write_its_switch_tries_again(start, gate, tmp_path):
 
 
 def kill_at_rename(node, path, log):
-    """The supervisor is killed when it is about to rename this path. Returns the tracer."""
+    """Has strace kill the supervisor when it is about to rename this path. Returns the tracer."""
     calls = "?rename,renameat,renameat2"
     words = ["strace", "-o", log, "-p", str(node.pid), "-P", Path(node.dir, path), "-e", f"inject={calls}:signal=KILL"]
     tracer = subprocess.Popen(words, stderr=subprocess.PIPE, text=True)
@@ -403,6 +409,7 @@ def test_backups_from_before_and_after_the_switch_restore_without_the_plan(start
 @pytest.mark.parametrize("reader", ["backup", "verify"])
 @needs_strace
 def test_a_reader_that_the_switch_overtakes_says_so(gated, gate, tmp_path, reader):
+    """strace stops the reader at the first segment, and it goes on only after the switch."""
     fill(gated)
     log, target = tmp_path / "calls", tmp_path / "backups"
     stop = ["strace", "-f", "-o", log, "-P", gated.segments()[0][0], "-e", "inject=%%stat:signal=STOP:when=1"]
