@@ -27,7 +27,6 @@ static void hear_step(struct cluster *cluster, uint64_t step);
 static struct split_word *word_of(struct cluster *cluster, uint32_t node);
 static void describe_self(struct cluster *cluster);
 static bool differ(const struct rec_split_node *a, const struct rec_split_node *b);
-static bool some_peer_lags(const struct cluster *cluster);
 
 void split_on_stored(struct cluster *cluster, const struct msg_split_stored *stored)
 {
@@ -140,13 +139,6 @@ void split_tick(struct cluster *cluster, uint64_t now_ms)
     split_update(cluster);
 }
 
-bool split_is_spreading(const struct cluster *cluster)
-{
-    const struct split *split = &cluster->split;
-    return split_revision(&split->stored.plan) < split_revision(&split->newest.plan) ||
-           (cluster->peers != NULL && some_peer_lags(cluster));
-}
-
 /* Erasures count as waiting while this is true. A parent's replica gives its entries to a child
  * only once its own node has stored the plan (bucketd/core/split/source.c). So whoever hears that
  * it has erased something afterwards has heard of the plan, too. */
@@ -233,7 +225,7 @@ static void describe_self(struct cluster *cluster)
     if (cluster->peers == NULL)
         return;
     own.failure = buf_span(&split->failure);
-    own.plan = some_peer_lags(cluster) ? buf_span(&split->newest.packed) : (struct span){0};
+    own.plan = rounds_some_peer_lags(cluster) ? buf_span(&split->newest.packed) : (struct span){0};
     split->gossip.len = 0;
     rec_pack_split_node(&split->gossip, &own);
     peers_set_split(cluster->peers, buf_span(&split->gossip));
@@ -246,15 +238,4 @@ static bool differ(const struct rec_split_node *a, const struct rec_split_node *
 {
     return a->revision != b->revision || a->step != b->step || a->has_copies != b->has_copies ||
            a->stage != b->stage || a->closed_step != b->closed_step;
-}
-
-static bool some_peer_lags(const struct cluster *cluster)
-{
-    const uint64_t revision = split_revision(&cluster->split.newest.plan);
-    for (uint32_t node = 0; node < peers_count(cluster->peers); node++) {
-        if (peers_boot(cluster->peers, node) != 0 &&
-            cluster->split.words[node].said.revision < revision)
-            return true;
-    }
-    return false;
 }

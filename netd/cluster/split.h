@@ -97,8 +97,6 @@ void split_on_refused(void *ctx, const struct msg_peer_hello *hello);
 /* Tells the other nodes what has changed, and lets the coordinator act. */
 void split_update(struct cluster *cluster);
 void split_tick(struct cluster *cluster, uint64_t now_ms);
-/* Whether a reachable node, or this one, has yet to store the newest state of the plan. */
-bool split_is_spreading(const struct cluster *cluster);
 /* Whether the node's staged children or replaced parents may still hold erased content. */
 bool split_may_have_copies(const struct cluster *cluster, uint32_t node);
 
@@ -119,6 +117,8 @@ void staged_tell_step(struct cluster *cluster, bool is_near);
 /* Call it only while the newest plan is open. */
 struct split_tally rounds_tally(const struct cluster *cluster);
 void rounds_coordinate(struct cluster *cluster, const struct split_tally *tally);
+/* Whether another node that is reachable has yet to store the newest state of the plan. */
+bool rounds_some_peer_lags(const struct cluster *cluster);
 /* Returns a report_split record, or nothing without a plan, and adds a note while one is open. The
  * result is valid until the next call. */
 struct span rounds_report(struct cluster *cluster, struct buf *notes);

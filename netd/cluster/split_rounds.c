@@ -94,6 +94,17 @@ void rounds_submit(struct split_call *call, enum split_change change,
     router_submit(cluster->config.router, SPLIT_BUCKET, &call->call);
 }
 
+bool rounds_some_peer_lags(const struct cluster *cluster)
+{
+    const uint64_t revision = split_revision(&cluster->split.newest.plan);
+    for (uint32_t node = 0; cluster->peers != NULL && node < peers_count(cluster->peers); node++) {
+        if (peers_boot(cluster->peers, node) != 0 &&
+            cluster->split.words[node].said.revision < revision)
+            return true;
+    }
+    return false;
+}
+
 struct span rounds_report(struct cluster *cluster, struct buf *notes)
 {
     struct split *split = &cluster->split;
@@ -105,7 +116,8 @@ struct span rounds_report(struct cluster *cluster, struct buf *notes)
     split->report.len = 0;
     if (report.plan.len == 0)
         return report.plan;
-    report.is_spreading = split_is_spreading(cluster);
+    report.is_spreading = split_revision(&split->stored.plan) < split_revision(plan) ||
+                          rounds_some_peer_lags(cluster);
     if (plan->phase == SPLIT_OPEN) {
         const struct split_tally tally = rounds_tally(cluster);
         explain_wait(cluster, &tally, &wait);

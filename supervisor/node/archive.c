@@ -305,7 +305,7 @@ void archive_pack_note(const struct node *node, struct buf *out)
 {
     struct buf buckets = {0};
     const struct backlog backlog = find_backlog(node, &buckets);
-    const struct split_disk disk = split_measure_disk(node);
+    const struct split_disk disk = datadir_measure_disk(node->config->dir);
     struct rec_archive_note note = {.is_empty = archive_is_empty(node),
                                     .archives = is_on(node),
                                     .are_positions_off = node->archive.are_positions_off,

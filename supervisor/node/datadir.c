@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -514,4 +515,13 @@ uint64_t datadir_next_number(struct datadir *datadir)
         ASSERT(reserve_numbers(datadir));
     ASSERT(datadir->number < NUMBER_MAX);
     return ++datadir->number;
+}
+
+struct split_disk datadir_measure_disk(const char *dir)
+{
+    struct statvfs info;
+    if (statvfs(dir, &info) != 0)
+        return (struct split_disk){0};
+    return (struct split_disk){.free_bytes = info.f_bavail * info.f_frsize,
+                               .size_bytes = info.f_blocks * info.f_frsize};
 }

@@ -5,6 +5,7 @@
 
 #include "common/config.h"
 #include "common/datadir_write.h"
+#include "proto/split.h"
 
 /* In it a restore makes what will be the data directory. */
 #define DATADIR_RESTORE_DIR "restoring"
@@ -39,3 +40,6 @@ enum err datadir_remove(const char *path, struct buf *error) MUST_CHECK;
 /* Removes the sockets whose names begin with `prefix`, where it is sure that nobody listens on
  * them. */
 void datadir_remove_sockets(const char *run_dir, const char *prefix);
+
+/* Returns the space of the directory's file system, or zeros if that doesn't tell. */
+struct split_disk datadir_measure_disk(const char *dir);

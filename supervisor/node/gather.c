@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "common/assert.h"
@@ -165,7 +164,7 @@ static void answer_archived(struct node *node, const struct awaited_report *awai
 
 static void tell_node(const struct node *node, uint64_t archived_ms, struct buf *text)
 {
-    struct statvfs disk = {0};
+    const struct split_disk disk = datadir_measure_disk(node->config->dir);
     struct stat backup = {0};
     struct buf path = {0};
     buf_printf(&path, "%s/last-backup", node->config->dir);
@@ -173,14 +172,12 @@ static void tell_node(const struct node *node, uint64_t archived_ms, struct buf 
     if (stat((const char *)path.ptr, &backup) != 0)
         backup.st_mtim = (struct timespec){0};
     buf_release(&path);
-    if (statvfs(node->config->dir, &disk) != 0)
-        disk = (struct statvfs){0};
     buf_printf(
         text,
         "version_%s 1\nready %d\nstarted_us %lu\ndisk_free_bytes %lu\n"
         "disk_size_bytes %lu\nbackup_us %lu\n",
-        SIERRADB_VERSION, report_is_ready(node), node->age_ms * 1000, disk.f_bavail * disk.f_frsize,
-        disk.f_blocks * disk.f_frsize,
+        SIERRADB_VERSION, report_is_ready(node), node->age_ms * 1000, disk.free_bytes,
+        disk.size_bytes,
         max_u64((uint64_t)backup.st_mtim.tv_sec * 1000000 + (uint64_t)backup.st_mtim.tv_nsec / 1000,
                 archived_ms * 1000));
     split_print_stats(node, text);

@@ -300,8 +300,6 @@ void split_on_cluster(struct node *node, const struct msg_report_reply *report);
 void split_fill_spec(const struct node *node, uint32_t child, struct process_spec *spec);
 /* For the metrics of the source NODE. */
 void split_print_stats(const struct node *node, struct buf *out);
-/* The present figures of the data directory's file system. */
-struct split_disk split_measure_disk(const struct node *node);
 /* Follows grow_turn, which saves meta.json. Returns when it wants to be called next. */
 uint64_t split_turn(struct node *node, uint64_t now_ms);
 

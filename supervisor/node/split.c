@@ -13,7 +13,6 @@
 #include <pthread.h>
 #include <signal.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 
 #include "common/assert.h"
 #include "common/generation.h"
@@ -101,16 +100,6 @@ void split_print_stats(const struct node *node, struct buf *out)
                is_open ? node->split.rounds : 0, split_has_leftovers(state));
 }
 
-/* Some file systems don't tell their size. Staged replicas notice when such a one is full. */
-struct split_disk split_measure_disk(const struct node *node)
-{
-    struct statvfs info;
-    if (statvfs(node->config->dir, &info) != 0)
-        return (struct split_disk){0};
-    return (struct split_disk){.free_bytes = info.f_bavail * info.f_frsize,
-                               .size_bytes = info.f_blocks * info.f_frsize};
-}
-
 void split_fill_spec(const struct node *node, uint32_t child, struct process_spec *spec)
 {
     ASSERT(split_is_staged(&node->meta->split));
@@ -184,7 +173,8 @@ static void watch_replicas(struct node *node)
         else if (node->children[i].stats.bucket.is_disk_full)
             buf_printf(&why, "its disk is full: free or add disk space");
     }
-    if (why.len > 0 || (is_any_wanted && !split_check_disk(split_measure_disk(node), 0, &why)))
+    if (why.len > 0 ||
+        (is_any_wanted && !split_check_disk(datadir_measure_disk(node->config->dir), 0, &why)))
         fail(node, &why);
 }
 
@@ -245,7 +235,8 @@ static void record_next(struct node *node)
                          "be replaced: keep the whole directory on one file system");
     const uint64_t needed_bytes = count_own(node) * node->meta->split.plan.child_bytes;
     if (why.len == 0 && check_limits(node, &why) &&
-        (needed_bytes == 0 || split_check_disk(split_measure_disk(node), needed_bytes, &why)))
+        (needed_bytes == 0 ||
+         split_check_disk(datadir_measure_disk(node->config->dir), needed_bytes, &why)))
         meta_record_next(node->meta);
     else
         fail(node, &why);
