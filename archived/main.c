@@ -1,6 +1,10 @@
-/* sierradb-archived: ships the buckets that its node leads to the archive
- * (docs/operate/archive.md). The command line also starts it for single tasks, so that no other
- * program links an HTTP client. */
+/* The entry point of sierradb-archived, which uploads the logs of the buckets that its node leads
+ * to the archive (docs/operate/archive.md). The command line also starts it for single tasks, so
+ * that no other program links an HTTP client.
+ *
+ * A message that is attached to the configuration chooses the mode. Without one it serves the node.
+ * A task is run once. A split's plan makes it upload the new buckets (*children*) that a split into
+ * more buckets is building. The directories are made before the process enters its sandbox. */
 #include <curl/curl.h>
 #include <malloc.h>
 #include <signal.h>
@@ -53,6 +57,7 @@ static int serve_task(struct program *program, const struct msg_archive_task *ta
     sandbox_enter_archived(&program->config, NULL, task->dir.len > 0 ? (char *)text.ptr : NULL,
                            &program->log);
     text.len = 0;
+    /* For `verify`, 1 means corruption, and 2 that the check couldn't be made. */
     int status = task->task == ARCHIVE_TASK_VERIFY ? 2 : EXIT_FAILURE;
     if (access_load(&program->access, &text)) {
         struct archive archive = {
@@ -102,6 +107,7 @@ int main(int argc, char **argv)
     struct program program;
     sigset_t signals;
     sigemptyset(&signals);
+    /* The supervisor wakes this process by SIGURG, which daemon.c reads from a signalfd. */
     sigaddset(&signals, SIGURG);
     sigprocmask(SIG_BLOCK, &signals, NULL);
     child_init(argc, argv, "archived", &program.args, &program.config, &program.log);

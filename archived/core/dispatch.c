@@ -59,6 +59,8 @@ void dispatch_release(struct dispatch *dispatch)
     *dispatch = (struct dispatch){0};
 }
 
+/* Puts news into the mailbox. NULL says that the node doesn't lead the bucket, and a cut with the
+ * first_idx 0 is none. */
 void dispatch_tell(struct dispatch *dispatch, uint32_t bucket, const struct bucket_news *news,
                    int64_t now_ms)
 {
@@ -135,6 +137,8 @@ static int64_t ready_ms(const struct dispatch *dispatch, const struct dispatch_b
     return at_ms;
 }
 
+/* Empties the mailbox. MAIL_PASS tells the worker to do nothing, because another step still runs in
+ * the old term (invariant 2). MAIL_RELEASE says that the node no longer leads the bucket. */
 enum dispatch_mail dispatch_read(struct dispatch *dispatch, const struct dispatch_task *task,
                                  struct bucket_news *ret_news)
 {

@@ -3,8 +3,11 @@
  * and is "clean up to" an entry if it has nothing that the entries up to there erase. A marker is
  * an object that records such a finding for a whole listing. A generation is a store's folder in
  * the archive. keeps_ms (archive.storage_keeps_ms) is how long the storage keeps deleted objects.
+ * plan->kept is what step 3 has found: nothing (NONE), another GENERATION, VERSIONING, or no answer
+ * about versions (DENIED).
  *
- * Let E be the entry up to which all replicas have compacted.
+ * Let E, plan->log.erased_idx, be the entry up to which all replicas have compacted. step_is_due
+ * says whether a time has come, and otherwise makes the planner wake by then.
  *
  * 1. upkeep.c replaces each object that has content which the entries up to E erase.
  * 2. The planner lists the objects. That listing must begin after E was known, and after all
@@ -69,6 +72,8 @@ static int64_t period_ms(const struct plan *plan)
     return RETENTION_CHECK_PERIODS * (int64_t)plan->config.in_flight_ms_max;
 }
 
+/* Takes back what the scan of versions has proven beyond the object's clean entry, because deleting
+ * the object leaves an old version with its content. */
 void erasure_on_object(struct plan *plan, const struct listed *object)
 {
     struct version_proof *proof = &plan->versions;
@@ -78,6 +83,9 @@ void erasure_on_object(struct plan *plan, const struct listed *object)
         proof->scan.idx = 0;
 }
 
+/* Step 2. Uploads without a reply may land until in_flight_until_ms, so a listing that began
+ * earlier proves nothing, and is repeated then. An object that was stored before a marker's own
+ * listing is as clean as that marker says. */
 void erasure_on_listed(struct plan *plan, const struct step *step)
 {
     plan->listed_erased_idx =

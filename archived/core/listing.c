@@ -115,8 +115,9 @@ size_t listing_first_from(const struct listing *listing, uint64_t idx)
     return place_of(listing, &(struct object_name){.after = idx});
 }
 
-/* The objects that have the next entry come first, and the highest of them wins. A higher one that
- * begins later only shortens the range. */
+/* Returns the object from which a restore takes the entry after idx, and sets *ret_last to how far
+ * that choice holds. The objects that have that entry come first, and the highest of them wins. A
+ * higher one that begins later only shortens the range. */
 const struct listed *listing_choose(const struct listing *listing, uint64_t idx, uint64_t *ret_last)
 {
     const struct listed *best = NULL;

@@ -1,5 +1,6 @@
 /* Tells this log's objects from those of another history: of another store on the same prefix, or
- * of a copy of this one that has gone its own way. Foreign objects are never deleted.
+ * of a copy of this one that has gone its own way. Foreign objects are never deleted. The plan is
+ * then JOINED, and may write, or BLOCKED if its uploads would begin a further history.
  *
  * This is the first work of a leader's planner (plan.c), which writes nothing until all listed
  * objects are judged. An object holds the entries in (after, last], and its name has the log's hash

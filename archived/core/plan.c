@@ -20,7 +20,12 @@
  * Invariants:
  * 1. Nothing is written or deleted unless the archive ends in this log, and each object is judged.
  * 2. A new object has a higher number than any that the plan knows of.
- * 3. An object has a position only if it ends exactly at that cut. */
+ * 3. An object has a position only if it ends exactly at that cut.
+ *
+ * A term begins PLAN_UNLISTED, and is PLAN_JUDGING after the first listing. It is then PLAN_JOINED
+ * if the archive ends in this log, and otherwise PLAN_BLOCKED. A *slot* holds one running step.
+ * erased_idx is the entry up to which all replicas have compacted erased content away. An object is
+ * *clean* up to an entry if it has nothing that the entries up to there erase. */
 #include "archived/core/internal.h"
 
 static void choose_upkeep(struct plan *plan, struct step *step);
@@ -126,6 +131,8 @@ static void choose_upkeep(struct plan *plan, struct step *step)
     plan->scrub.had_last_turn = step->kind == STEP_FETCH;
 }
 
+/* A cut whose position the archive lacks gets an object even if there are no new entries, since
+ * only an object's name records a cut. A first_idx of 0 means that there is no cut. */
 static bool ship_step(struct plan *plan, struct step *step)
 {
     if (plan->state == PLAN_UNLISTED)
@@ -214,6 +221,8 @@ void plan_on_listed(struct plan *plan, const struct step *step, struct listing *
     erasure_on_listed(plan, step);
 }
 
+/* Completes the name of the object whose entries were just read. Returns false if it must not be
+ * uploaded. */
 bool plan_on_read(struct plan *plan, const struct step *step, struct reading *reading)
 {
     struct object_name *name = &reading->name;

@@ -25,7 +25,12 @@
  *    (succession.h).
  *
  * An empty node that waits for its data ships nothing. Its rounds only probe whether the archive's
- * prefix is in use. */
+ * prefix is in use.
+ *
+ * A point's idx is 0 if the leader can't give one yet, and its confirmed_ms is a time at which it
+ * surely had all committed entries. A stop first *looks* at the cluster, then *cuts*, and then
+ * waits until that cut is shipped. wanted_position is a cut that another node's stop waits for.
+ * dispatch_has_cut tells whether a bucket's archive has an entry and a position. */
 #include "archived/core/rounds.h"
 
 #include <stdlib.h>

@@ -8,8 +8,9 @@
  * 2. A pass begins with a listing, and reads each listed object, at most one per interval. It
  *    starts at a random entry, so that frequent changes of leader leave no object out for good.
  *
- * An object that the storage refuses is a suspect. It counts as damaged only if it is refused again
- * after another object was read. Otherwise the credentials or the storage are at fault.
+ * An object that the storage refuses is a suspect (SUSPICION_REFUSED). It counts as damaged only if
+ * it is refused again after another object was read (SUSPICION_ALONE). Otherwise the credentials or
+ * the storage are at fault.
  *
  * Invariants:
  * 1. The scrub writes nothing, and lists only to begin a pass or after an object was missing.

@@ -17,7 +17,9 @@
  *
  * Merges and replacements read the log, never the archive. They only add an object of higher rank,
  * and leave the deleting to step 1. Each step skips the objects that are in use by a running step,
- * or in backoff (work.c).
+ * or in backoff (work.c). An object's `level` counts its merges, and its `content` is the result of
+ * the comparison with the log. The archive has all that was committed by plan->current_ms, which is
+ * 0 while unknown.
  *
  * Invariants, which assert_deletable checks before each deletion:
  * 1. Only objects of this log are deleted, and only intact ones count as a cover.
@@ -275,6 +277,9 @@ static bool propose_merge(const struct run *run, struct step *step)
     return step_propose(step, STEP_WRITE, run->after, run->last);
 }
 
+/* Step 3. A run is merged when it has merge_count objects, when one more would exceed object_bytes,
+ * or when it is *closed*: a final object or one of a higher level follows, so it can't grow. An
+ * object is *final*, and never merged, at LEVEL_MAX or half of object_bytes. */
 static bool merge_step(const struct plan *plan, struct step *step)
 {
     const struct plan_config *config = &plan->config;

@@ -61,6 +61,8 @@ void object_writer_begin(struct object_writer *writer, const struct archive_key 
 void object_writer_add(struct object_writer *writer, struct object_block block, uint8_t *entries,
                        size_t len)
 {
+    /* A record is a CRC, the length of its rest as a varint, and that rest. The CRC is salted with
+     * the record's place in its file, which differs between replicas. */
     for (size_t at = 0; at < len;) {
         struct varint_reader fields = {.at = entries + at + RECORD_CRC_BYTES, .end = entries + len};
         const uint64_t rest = varint_take(&fields);

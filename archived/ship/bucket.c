@@ -9,7 +9,10 @@
  * The steps list, upload, compare, read back and delete objects. Others write or remove a *marker*,
  * an object which records that erased content has left the archive, or check whether the storage
  * keeps old versions. `news` is what the supervisor last said of the log, such as how far it is
- * committed. The *cache* is a local file that saves the listing across restarts. */
+ * committed. The *cache* is a local file that saves the listing across restarts. A *generation* is
+ * one store's folder in the archive. An object's name has the log's hash chain at both ends, hidden
+ * under the key, and STEP_LOCATE reads the local chain to compare with that. local_look tells the
+ * planner which entries compaction has rewritten. */
 #include "archived/ship/bucket.h"
 
 #include <sys/random.h>
@@ -287,6 +290,9 @@ static enum err read_back(struct bucket_io *io, const struct step *step, struct 
     return err;
 }
 
+/* Finds what may keep erased content beyond this generation's objects: another generation, or a
+ * storage with versioning. If archive.storage_keeps_ms is set, versioning is assumed and not asked
+ * for. */
 static enum err check_retention(struct bucket_io *io, struct storage *storage)
 {
     struct buf generations = {0};

@@ -8,7 +8,12 @@
  * rounds is made under the workers' lock, and no request is.
  *
  * The process exits when a stop is complete, or the supervisor is lost. It asks for a restart if
- * daemon_stamp changes, because its sandbox was set up for the earlier state. */
+ * daemon_stamp changes, because its sandbox was set up for the earlier state.
+ *
+ * SIGURG asks for a round at once, and the workers announce their results on wake_fd. A bucket's
+ * `state` is above ARCHIVE_SHIPS if the archive has another history or key. *Damage* is an object
+ * that reading back has found corrupt or missing. An empty node *probes* whether the archive has a
+ * store. */
 #include "archived/ship/daemon.h"
 
 #include <poll.h>
@@ -199,9 +204,9 @@ static void begin_round(struct daemon *daemon)
     workers_unlock(daemon->workers);
 }
 
-/* Stores the marker that names the generation (the store's folder in the archive) which a split
- * continues. It precedes all objects of the new generation, so no reader takes them for a separate
- * store. */
+/* Stores the marker that names the generation (the store's folder in the archive) which a split, an
+ * increase of the bucket count, continues. It precedes all objects of the new generation, so no
+ * reader takes them for a separate store. */
 static bool name_predecessor(struct daemon *daemon)
 {
     const struct storage_key key =

@@ -9,7 +9,8 @@
  * step has a cut, a position in the global order where a restore can end, it goes on to the last
  * entry at or below that position. Before an upload, it checks that each prepare of a two-phase
  * commit that compaction has emptied is settled by step->settled_by_idx, and sets lacks_parts
- * otherwise. */
+ * otherwise: a restore could then neither complete that transaction nor find its events. A
+ * segment's `after` is the last entry before it. */
 #include "archived/ship/local.h"
 
 #include "bucketd/core/log/prepare.h"
@@ -126,6 +127,8 @@ static struct local_segment read_segment(const struct local_log *log, uint64_t n
     wal_data_path(number, false, path);
     if (wal_header_peek(log->disk, &salt, &header) != ERR_OK)
         return segment;
+    /* A refilled replica has a new disk_id, and each rewrite of a segment a new edition. The stamp
+     * 0 is kept for a segment that can't be read. */
     const uint64_t stamp = (header.disk_id + header.edition) | 1U;
     if (stamp == known->stamp)
         return *known;

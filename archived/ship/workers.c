@@ -128,6 +128,8 @@ static struct dispatch_task take_task(struct workers *workers)
     return task;
 }
 
+/* MAIL_RELEASE says that the node has lost the bucket's leadership. With MAIL_PASS, the task ends
+ * without a step, because a new term waits for the steps of the old one. */
 static void run_task(struct workers *workers, const struct dispatch_task *task,
                      struct storage *storage, struct buf *object)
 {

@@ -5,7 +5,11 @@
  * An upload writes KEY.part, syncs it, renames it and syncs the folder, so an object is durable and
  * complete or doesn't exist. A deletion is synced too, so that erased content can't come back after
  * a power cut. A writer's listing removes the parts that interrupted uploads have left, but not
- * those that this process is still writing. */
+ * those that this process is still writing.
+ *
+ * A *writer* is a storage with `writes` set. A failure is ERR_AGAIN, which is worth a retry, if a
+ * folder has vanished meanwhile, and otherwise ERR_IO. `get` returns ERR_NOTFOUND for a missing
+ * file, and stops reading once it has more than bytes_max. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -185,7 +189,9 @@ static bool is_open_part(struct access *access, const char *folder, const char *
  * errno is 0.
  *
  * A part may hold erased content, so it is removed, even if another node is writing it. This
- * process's uploads know the erasures (invariant 2 of work.c). */
+ * process's own parts are safe, because no listing starts while an upload that began before the
+ * last erasure runs (invariant 2 of work.c). Other names with a dot are no objects, and are
+ * skipped. */
 static bool list_entry(const struct storage *storage, DIR *dir, const char *folder,
                        const char *name, storage_each_fn *each, void *ctx)
 {

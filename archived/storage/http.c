@@ -4,7 +4,8 @@
  *
  * A request ends when it has been silent for a while, or has missed its deadline. The deadline
  * grows with the bytes that were transferred, so one setting suits objects of any size, and a
- * connection that crawls fails as early as one that hangs. Each limit grows with that setting. */
+ * connection that crawls fails as early as one that hangs. Each limit grows with that setting,
+ * archive.timeout_ms. The *prompt* limit is for making a connection. */
 #include "archived/storage/http.h"
 
 #include "common/archive_url.h"
@@ -80,6 +81,8 @@ const char *http_header(const struct http *http, const char *name)
     return code == CURLHE_OK ? header->value : "";
 }
 
+/* Ends a body that has grown beyond bytes_max. http_send accepts the write error that this causes,
+ * and the caller sees the excess length. */
 static size_t on_bytes(char *bytes, size_t size, size_t count, void *ctx)
 {
     const struct http_request *request = ((struct transfer *)ctx)->request;

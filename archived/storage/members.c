@@ -8,9 +8,10 @@
  * Only then does it delete the lower objects of its listing.
  *
  * Invariants:
- * 1. An intact object is deleted only after one of higher rank has all its entries, or later
- *    versions of them. So a deposed leader with an outdated list can't make the folder forget a
- *    member, and the highest object always survives.
+ * 1. An object that the writer could read is deleted only after one of higher rank has all its
+ *    entries, or later versions of them. So a deposed leader with an outdated list can't make the
+ *    folder forget a member, and the highest object always survives. One that is corrupt, cold or
+ *    under an unknown key is deleted without having been merged.
  * 2. Two writers may leave two objects with different lists, so readers merge all objects. */
 #include "archived/storage/members.h"
 

@@ -307,6 +307,8 @@ static enum err list_versions(struct storage *storage, const char *after, struct
         access_count(storage->access, REQUEST_LIST, true); /* the caller counts the last page */
         err = list_version_page(s3, &paging, &marks);
     }
+    /* A version's time is uncertain by the two seconds of age_ms_of, and by the time that the
+     * requests took. */
     page->error_ms = (2 * (int64_t)SECOND_MS) + paging.replied_ms - begun_ms;
     buf_release(&prefix);
     buf_clear(&s3->xml, XML_KEEP_BYTES);

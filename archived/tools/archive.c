@@ -8,7 +8,12 @@
  *    position in the global order that all buckets have.
  * 3. archive_identify checks the keys, and reads the store's id and counts from one object's
  *    header.
- * 4. archive_fetch downloads and authenticates an object, and archive_next reads its entries. */
+ * 4. archive_fetch downloads and authenticates an object, and archive_next reads its entries.
+ *
+ * A split gives a running store more buckets, in a new generation that names its *predecessor*. If
+ * a bucket has two histories, `--end` selects one by its *tip*, and the other's objects are then
+ * OWNER_FOREIGN. ERR_COLD means that an object is in cold storage, and ERR_AGAIN that the storage
+ * has failed for now. */
 #include "archived/tools/archive.h"
 
 #include <inttypes.h>

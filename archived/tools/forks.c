@@ -75,7 +75,8 @@ static bool contradict(struct boundary a, struct boundary b)
     return a.idx == b.idx && a.key_id == b.key_id && a.chain != b.chain;
 }
 
-/* An unknown key proves nothing. Its object is refused where it is needed. */
+/* Whether the boundary may have this plain chain. An unknown key proves nothing, and its object is
+ * refused where it is needed. */
 static bool has_chain(struct boundary boundary, const struct archive_key *keys, uint64_t chain)
 {
     const struct archive_key *key = archive_key_find(keys, boundary.key_id);

@@ -110,7 +110,8 @@ void log_writer_release(struct log_writer *writer)
 
 /* --- What an earlier run has left --- */
 
-/* Step 1, for the next segment. After an error, the writer is as it was. */
+/* Step 1, for the next segment. After an error, the writer's facts and byte count are restored, so
+ * the segment doesn't count. The file may have got reset_node's header. */
 static enum err keep_segment(struct log_writer *writer, uint64_t valid_idx, bool *ret_was_corrupt)
 {
     const struct log_facts facts = writer->facts;
@@ -172,7 +173,9 @@ static void reset_node(const struct log_writer *writer)
 }
 
 /* Step 2. The open segment first takes the place of the sealed one that doesn't exist, because its
- * own place is needed for the copy. Only errors of writing are returned. */
+ * own place is needed for the copy. A segment that can't be moved, opened or read only saves less,
+ * and is no error. What is returned is a failure to add an entry to the copy, other than
+ * ERR_CORRUPT and ERR_EXISTS, or to flush it. */
 static enum err salvage_segment(struct log_writer *writer, uint64_t valid_idx)
 {
     struct disk *disk = writer->disk;

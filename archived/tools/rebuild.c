@@ -16,7 +16,11 @@
  *    choose_content.
  *
  * Invariants: the journal has a record for an entry before the log has the entry. The queue has the
- * objects of the pieces from the log's end up to ahead_idx, in order. */
+ * objects of the pieces from the log's end up to ahead_idx, in order.
+ *
+ * To *empty* an event, or the prepare of a two-phase commit, is to remove its content but keep its
+ * hash chain. *Provenance* is what the journal notes of a range for the restore's warnings, such as
+ * that it came from an older copy. */
 #include "archived/tools/rebuild.h"
 
 #include "bucketd/core/log/event.h"
@@ -233,6 +237,8 @@ static enum err take_copies(struct work *work, const struct object_name *chosen,
             return err;
         }
         const bool differs = memcmp(copy->name.hash, chosen->hash, sizeof chosen->hash) != 0;
+        /* An object has nothing that the entries up to its erased_idx erase. So the copy may still
+         * have content that the chosen object had lost. */
         const bool is_unerased =
             differs && chosen->erased_idx > max_u64(copy->name.erased_idx, copy->name.after);
         struct object_reader reader = {0};

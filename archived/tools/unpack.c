@@ -79,6 +79,8 @@ int unpack_run(struct archive *archive, const struct log *log)
 
 /* --- Before anything is downloaded --- */
 
+/* Lists the generation, and refuses one that never served clients: that of a split into more
+ * buckets which hasn't been finished. */
 static bool list_served(struct archive *archive)
 {
     struct generation_facts facts;
@@ -190,6 +192,8 @@ static uint64_t peek_reached(const struct archive *archive, uint32_t bucket)
     return reached;
 }
 
+/* Refuses if the bucket's last event lies more than BEYOND_POSITIONS_MAX after the cut. Positions
+ * are about nanoseconds, and that is a minute. */
 static bool check_beyond(const struct unpacking *unpacking, uint32_t bucket, uint64_t reached)
 {
     const uint64_t cut = unpacking->cut;
@@ -369,7 +373,9 @@ static bool write_meta(const struct unpacking *unpacking)
                                 "replication", "factor", 1, "logs", logs));
 }
 
-/* The erasure of content that an older copy still has is itself an entry, later in the log. */
+/* Words the note for a log that came in part from an older object, because a newer one was
+ * unreadable. The erasure of content that such a copy still has is itself an entry, at or before
+ * unerased_idx. */
 static json_t *note_on_older_copy(const struct rebuilding *bucket)
 {
     const bool has_erasures = bucket->provenance.unerased_idx <= bucket->log.last.idx;
@@ -406,6 +412,7 @@ static json_t *warnings_of(const struct unpacking *unpacking, const struct rebui
 static json_t *facts_of(const struct unpacking *unpacking, const struct rebuilding *bucket)
 {
     const struct log_facts *log = &bucket->log;
+    /* A log that lacks its first leader's entry counts as none, which the idx 0 says. */
     const bool is_begun = log->last.idx >= LOG_BEGUN_IDX;
     json_t *facts =
         json_pack("{s:i, s:I, s:I, s:I, s:I, s:b, s:b, s:{s:I, s:I, s:I}}", "bucket",

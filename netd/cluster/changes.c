@@ -10,7 +10,9 @@
  * An entry has a node's address, its zone, and whether it is removed. An *even* list asks for equal
  * numbers of replicas and leaders on all nodes. Zones and even lists each need a newer *data
  * format*, which older programs refuse; formats_ask raises it. Functions explain a refusal in
- * `why`, so an empty `why` mostly means success. */
+ * `why`, so an empty `why` mostly means success. Of a peer's `info`, `knows` is the newest format
+ * that its program reads, `boot` is 0 if it was never reached, and `has_told` says that its gossip
+ * has arrived. */
 #include "common/address.h"
 #include "common/data_format.h"
 #include "netd/cluster/internal.h"
@@ -62,6 +64,8 @@ static void publish(struct cluster *cluster)
 
 /* --- The first change --- */
 
+/* Whether some replica has committed the entry with which the bucket's first leader begins its
+ * log. */
 static bool has_begun(const struct cluster_view *view, const struct view_bucket *bucket)
 {
     for (uint32_t i = bucket->first; i < bucket->first + bucket->count; i++) {
@@ -180,10 +184,11 @@ static bool has_newest_list(const struct cluster *cluster, struct buf *why)
 
 /* --- Even placement ---
  *
- * A node that starts with an empty disk gossips that the store may be new, until it hears a node
- * that doesn't say so. If it hears all nodes say so, the store is new, whatever clients have stored
- * meanwhile. Older programs never say it. Nor does a node that has replaced one of an existing
- * store, once it has met the others, so even replacing all nodes in turn moves nothing. */
+ * A new store gets an even list by itself. A node that starts with an empty disk gossips that the
+ * store may be new, until it hears a node that doesn't say so. If it hears all nodes say so, the
+ * store is new, whatever clients have stored meanwhile. Older programs never say it. Nor does a
+ * node that has replaced one of an existing store, once it has met the others, so even replacing
+ * all nodes in turn moves nothing. */
 
 void changes_place_new_store(struct cluster *cluster, uint64_t now_ms)
 {
@@ -283,6 +288,8 @@ static void set_removed(struct cluster *cluster, uint64_t node, bool removed, st
 
 /* --- Nodes that join --- */
 
+/* Replies to a node that asks to join. `directory` is the id of its data directory, or 0 if it only
+ * asks who is here. A reply with `again` tells it to ask again later. */
 void changes_on_join(void *ctx, const struct msg_join_req *request, const char *ip,
                      struct buf *answer)
 {

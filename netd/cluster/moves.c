@@ -12,7 +12,8 @@
  *
  * A node's *rank* says whether it may get replicas, or is removed or silent for too long. A
  * *learner* is a new replica that is still copying the log, and doesn't vote yet. A *hold* is the
- * request of step 3. */
+ * request of step 3. A local replica is `placed` if this node holds it, `linked` while its process
+ * is connected, and `known` once that has reported its state, which is in `last`. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -30,6 +31,7 @@ static void choose_fed(struct cluster *cluster);
 static void tell_wanted(const struct cluster *cluster, uint32_t bucket);
 static void send_holds(const struct cluster *cluster, uint32_t bucket);
 
+/* A peer's boot number is 0 while there is no session with it. */
 static bool is_alive(const struct cluster *cluster, uint32_t node)
 {
     return node == cluster->self ||
@@ -141,6 +143,8 @@ static void add_holders(struct cluster *cluster, bool alive)
     }
 }
 
+/* Collects each bucket's holders from the gossip, with the reachable ones first. forget_replaced
+ * relies on that order. */
 static void find_holders(struct cluster *cluster)
 {
     cluster->moves.stale = false;

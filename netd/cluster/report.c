@@ -62,7 +62,8 @@ uint64_t cluster_take_wanted_cut(struct cluster *cluster)
     return position;
 }
 
-/* Describes a local replica for the gossip. Without a connected process, it has no role or log. */
+/* Describes a local replica for the gossip. Without a connected process, it has no role or log.
+ * `leader` is a node's index plus 1, or 0 for none. */
 static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t bucket)
 {
     const struct local_bucket *local = &cluster->locals[bucket];
@@ -181,6 +182,8 @@ static void place_in_view(const struct cluster *cluster, struct cluster_view *vi
     }
 }
 
+/* Lists the pairs of nodes whose direct link is down, so that they talk through a third node, or
+ * keeps breaking. */
 static void view_links(const struct cluster *cluster, struct cluster_view *view)
 {
     const struct peers *peers = cluster->peers;
@@ -344,6 +347,8 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
     for (uint32_t i = 0; i < view.replica_count; i++)
         rec_pack_report_replica(&cluster->report_replicas, &view.replicas[i]);
     buf_append_span(&cluster->report_problems, buf_span(&view.problems));
+    /* The cluster will still change by itself if a new store has yet to spread its replicas evenly,
+     * or a leadership has yet to be balanced. */
     const bool settles = is_forming || (balances && view_awaits_leader(&view));
     *ret_report = (struct msg_report_reply){.nodes = buf_span(&cluster->report_nodes),
                                             .replicas = buf_span(&cluster->report_replicas),

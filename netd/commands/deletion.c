@@ -12,7 +12,12 @@
  *
  * A *lookup* is one request to a bucket, and keeps its reply. EERASE replies with a *receipt*, a
  * number that the client later compares with EERASED's to learn that the content has left the
- * disks. */
+ * disks.
+ *
+ * Of an ask's flags, ACKED spares what a consumer group still needs, ACKNOWLEDGES takes only events
+ * that are pending in the group, DEQUEUES moves the stream's start past its leading erased events,
+ * and LEADING erases all versions below `number`. HANDLED_LATER from a check means that the command
+ * goes on. */
 #include "common/partition_map.h"
 #include "proto/deletion.h"
 
@@ -244,6 +249,7 @@ static enum handled check_keys(struct request *request, const struct deletion *d
     return HANDLED_STALL;
 }
 
+/* Returns the data format that all nodes must know before this ask may be stored. */
 static enum data_format format_of(const struct rec_deletion_ask *ask)
 {
     if ((ask->flags & DELETION_BOUNDED) != 0)
@@ -358,7 +364,8 @@ static void write_receipt(struct request *request, const struct msg_append_reply
         resp_null(out, request->proto);
 }
 
-/* Replies with the outcome of each id. An id that is given twice has its effect the first time. */
+/* Replies with the outcome of each id, in Redis's numbers: no such event, erased, or still needed
+ * by a group. An id that is given twice has its effect the first time. */
 static void write_outcomes(struct request *request, const struct rec_deletion_ask *ask,
                            struct span outcomes)
 {

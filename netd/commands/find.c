@@ -1,4 +1,5 @@
-/* Handles the searches EFIND, ESTREAMS and ENAMES.
+/* Handles the searches for events (EFIND), streams (ESTREAMS) and event types (ENAMES; the code
+ * calls a type a *name*).
  *
  * Each call asks every bucket that isn't done for one page, which the bucket finds by searching its
  * own log backwards. The pages of events or streams are merged by time, newest first, and those of

@@ -3,7 +3,11 @@
  * Some commands do what another command does, or show more than their keys. Without these checks, a
  * user could use them to get around a rule. Each NEEDS row of commands.def names one function here.
  * A check first asks what is cheap, and parses the arguments only if the user lacks something that
- * they may need. A refusal writes its reason, or the missing command, to `denied`. */
+ * they may need. A refusal writes its reason, or the missing command, to `denied`.
+ *
+ * needs_ask_deletion also applies deletion.streams, the setting that lists the streams from which
+ * events may be deleted. $all, $ce-, $et- and $tag- are keys that read across streams: all events,
+ * or those of a category, an event type or a tag. */
 #include "netd/commands/needs.h"
 
 #include "common/assert.h"

@@ -216,8 +216,8 @@ static void ask_partition(struct keys *keys, uint32_t partition)
     ask_key(keys, &(struct key){.kind = KEY_PARTITION, .partition = partition});
 }
 
-/* A user who may not read a partition may still read it through a filter, if the user may read each
- * of the filter's patterns, and so all streams that they match. */
+/* A user who may not read a partition may still read it through a filter, if each of the filter's
+ * patterns is literally one that the user may read, and so all streams that they match. */
 static void ask_filter(struct keys *keys, const struct buf *filter)
 {
     struct span list = buf_span(filter);
@@ -307,8 +307,9 @@ static bool keys_query(struct args *args, struct keys *keys)
     return parsed;
 }
 
-/* Each clause needs the keys that its counterpart in MULTI needs. A user who may read a partition
- * may guard its streams, which a query has shown. */
+/* Checks one clause of ECOMMIT, which needs the keys that its counterpart in MULTI needs: EVENT and
+ * ACK write, UNLESS reads like a query, and for a guard on a stream any permission (0) will do. A
+ * user who may read a partition may guard its streams, which a query has shown. */
 static void ask_clause(struct keys *keys, const struct commit_clause *clause,
                        const struct buf *filter)
 {

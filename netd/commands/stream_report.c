@@ -45,6 +45,8 @@ enum handled stream_report_start(struct request *request, struct args *args)
     return group_start(request, args, start);
 }
 
+/* Versions count from 0 without gaps, so `trimmed` is the stream's first version, and `added` its
+ * next one. The radix tree is Redis's, and has no counterpart here. */
 void stream_report_write_counts(struct buf *out, uint64_t trimmed, uint64_t added)
 {
     resp_named_number(out, "length", added - trimmed);
@@ -283,7 +285,8 @@ static bool write_pending(struct group_work *work, bool with_consumer)
     return fits(work);
 }
 
-/* Writes a consumer's fields, up to the list of its pending events. */
+/* Writes a consumer's fields, up to the list of its pending events. `inactive` is a duration plus
+ * 1, or 0 if the consumer was never active. */
 static void write_consumer(struct group_work *work)
 {
     const struct rec_group_consumer *consumer = &work->report->consumer;

@@ -11,7 +11,10 @@
  *
  * The invariant is that `merged` has every event with first <= position < next, in order, and that
  * no further one can appear there. Whenever events may have been missed, such as after a change of
- * the replica or an overflow, skip_to moves both bounds past them. Readers then scan the logs. */
+ * the replica or an overflow, skip_to moves both bounds past them. Readers then scan the logs.
+ *
+ * A promise says that its bucket has no event in (last, closed]. A reader with filters *sleeps* in
+ * idle_readers, whose index of filters, `clues`, wakes it only for events that may match. */
 #include "netd/order/live.h"
 
 #include <stdlib.h>
@@ -213,7 +216,8 @@ uint64_t live_lag_ms(const struct live *live, uint64_t now_ms)
 
 /* --- the subscriptions to the buckets --- */
 
-/* Step 1. After a change of replica, a message may repeat events, or begin after a gap. */
+/* Step 1. The message has all of the bucket's events in (after, reached]. After a change of
+ * replica, a message may repeat events, or begin after a gap. */
 void live_on_tail(struct live *live, uint32_t bucket, const struct msg_order_tail *tail)
 {
     struct feed *feed = &live->feeds[bucket];

@@ -17,7 +17,11 @@
  *
  * merged_scan_peek never blocks: it returns ORDER_PENDING, and the scan's waiter is woken later. A
  * promise says that the bucket has no event in (last, closed]. Between two pages of a client, a
- * scan may be paused with the chunks that it holds. */
+ * scan may be paused with the chunks that it holds.
+ *
+ * A chunk's `watermark` is its replica's last position, and a replica answers a request only once
+ * it has reached the cursor's `need`. POSITION_OLD_END lies below all stored positions, and above
+ * those computed for events that were stored without one. */
 #include "netd/order/merged_scan.h"
 
 #include <stdlib.h>

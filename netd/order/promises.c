@@ -12,7 +12,10 @@
  *
  * A promise is durable at its leader, and stays true for good. So a bucket's `closed` only rises,
  * and nothing here is ever invalidated. A failure is passed to the waiters, and is not retried
- * here. */
+ * here.
+ *
+ * A *position* is an event's place in the global order. POSITION_OLD_END lies just below all stored
+ * ones, and is the end of a store that has none. */
 #include "netd/order/promises.h"
 
 #include <stdlib.h>

@@ -11,7 +11,11 @@
  *    link soon fails again, the next detour lasts longer.
  *
  * A *session* is the authenticated exchange between two netd processes, and opens with *hellos*. It
- * carries *items*, which are messages, in frames. A *break* is the end of a direct session. */
+ * carries *items*, which are messages, in frames. A *break* is the end of a direct session. A node
+ * is `alive` while it has a session, `connected` while the direct connection stands, and `has_told`
+ * once its gossip has arrived. `boot` identifies its process. On a detour, is_dialled says that a
+ * new connection was made, is_proven that our probe has passed on it, and has_proven that the other
+ * node's has. */
 #include "netd/peers/detour.h"
 
 #include "netd/peers/internal.h"
@@ -310,7 +314,9 @@ static void send_probe(struct peer_node *node, uint64_t now_ms)
 }
 
 /* Sends or judges the probe of the direct link. A direct session is probed only if a third node
- * could take over: otherwise small messages that pass are better than none. */
+ * could take over: otherwise small messages that pass are better than none. `told` is the number of
+ * the last probe frame that the other node gossips as received. It is 0 from a program that knows
+ * no probes, for which a new connection is proof enough. */
 static void probe(struct peer_node *node, uint64_t now_ms)
 {
     struct detour *detour = &node->detour;

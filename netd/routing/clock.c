@@ -73,6 +73,7 @@ void node_clock_on_silence(struct node_clock *clock, uint32_t node, struct clock
         node_clock_hear(clock, node, node_clock_time_ns(clock, now), now.monotonic_ns);
 }
 
+/* Lets the time follow from the nodes that were heard, even if they are no majority. */
 void node_clock_waive_majority(struct node_clock *clock)
 {
     clock->stale |= !clock->needs_no_majority;
@@ -97,6 +98,8 @@ uint64_t node_clock_time_ns(struct node_clock *clock, struct clock_reading now)
                    time_at(clock->latest_ns, now.monotonic_ns));
 }
 
+/* Returns this node's wall clock, kept between the cluster's time and the longest delay of a gossip
+ * message after it. */
 uint64_t node_clock_now_ns(struct node_clock *clock, struct clock_reading now)
 {
     const uint64_t time_ns = node_clock_time_ns(clock, now);

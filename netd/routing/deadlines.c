@@ -87,6 +87,7 @@ static bool outlasts_writers(const struct route *route, uint64_t waited_ms)
     return impatience_judge(&route->append_impatience, waited_ms, WAIT_NO_DEADLINE) != WAIT_GOES_ON;
 }
 
+/* Reads are shed only while flow control holds them back (lacks_credit). */
 void route_shed(struct route *route)
 {
     route->reads_wait_ms =
@@ -98,8 +99,8 @@ void route_shed(struct route *route)
 }
 
 /* Refuses the appends whose clients have given up, and those outside a pipeline that have waited
- * longer than clients do. A connection's appends all go at once, so that its pipeline gets no
- * gap. */
+ * longer than clients do. A connection's appends all go at once, so that its pipeline gets no gap.
+ * An append's demand is NONE if its client has given up, and ALONE if it is outside a pipeline. */
 static void drop_unwanted(struct route *route)
 {
     for (struct call *call = begin_walk(route, &route->appends); call != NULL;

@@ -42,6 +42,8 @@ static void on_answer(struct call *call, const struct msg *reply);
 static void on_read(struct far_reader *reader, const struct msg *failure);
 static void free_append(struct far_append *append);
 
+/* Begins step 2, for one condition after the other. The scan waits until its replica has the
+ * watermark. Without one, the read is linearizable instead. */
 void far_read(struct far_reader *reader, struct router *router, const struct far_request *request)
 {
     reader->router = router;
@@ -166,6 +168,7 @@ static bool advance(struct far_reader *reader, const struct msg_events_reply *ch
     struct rec_stored_event match;
     reader->has_match = rec_next_stored_event(&events, &match) == ERR_OK;
     condition->was_read = !reader->has_match;
+    /* The hint is the match's sequence plus 1, or 0 for none. */
     condition->match = reader->has_match ? match.sequence + 1 : 0;
     if (!reader->has_match) {
         condition->after = max_u64(condition->after, chunk->position);
@@ -192,8 +195,9 @@ static void on_answer(struct call *call, const struct msg *reply)
     call->done(call, reply);
 }
 
-/* Step 4. An earlier copy of the append may still be unanswered, so it keeps `maybe`, and is sent
- * with APPEND_RETRY. */
+/* Step 4. An earlier copy of the append may still be unanswered, so it keeps `maybe`, the flag that
+ * a replica may have stored it, and is sent with APPEND_RETRY. For the same reason a failed read
+ * may have to be reported as "outcome unknown". */
 static void on_read(struct far_reader *reader, const struct msg *failure)
 {
     struct far_append *append = (struct far_append *)reader;

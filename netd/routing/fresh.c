@@ -17,7 +17,8 @@
  * can't know what its predecessor has acknowledged.
  *
  * The invariant is that a `need` may be too high, which only delays a read, but is never too low.
- * The one exception is in fresh_on_refusal. */
+ * The one exception is in fresh_on_refusal. In recent_until_ms, 0 means that no write of that kind
+ * is recent, and UINT64_MAX that the next tick starts its time. */
 #include "netd/routing/fresh.h"
 
 #include <stdio.h>
@@ -222,6 +223,8 @@ static void pass(struct route *route, struct call *call, const struct subject *s
         call->at_witness = is_linearizable || shows_recent_write(&route->fresh, call);
     } else if (is_linearizable) {
         *subject->need = call->need = max_u64(call->need, partition->told);
+        /* A read that must wait for a prepared transaction goes to the leader, which surely knows
+         * of the prepare. */
         call->at_witness = partition->is_held && msg_waits_for_part(&call->msg);
     } else {
         uint64_t need = partition->last;

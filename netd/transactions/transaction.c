@@ -20,7 +20,10 @@
  *
  * An attempt that was only late is followed by another, with twice the time. If the request may
  * repeat a stored transaction, that one's replies are collected. If a condition needs a read
- * (ERR_FAR), that is done between two attempts, while nothing is held. */
+ * (ERR_FAR), that is done between two attempts, while nothing is held.
+ *
+ * ERR_CLASS_NONE marks a final refusal, and ERR_CLASS_UNKNOWN an error that may have stored events.
+ * A request can repeat only if its event ids follow from the client's input (APPEND_GIVEN_ID). */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -284,7 +287,8 @@ static void on_outcome(struct coordinator_job *job, uint32_t index, const struct
     }
 }
 
-/* Acts on the attempt's outcome: it settles, aborts, retries, or replies. */
+/* Settles, aborts, retries or replies. OUTCOME_OPEN here means that the commit record is surely not
+ * stored, so an error that would leave the outcome unknown becomes a definite one. */
 static void conclude(struct coordinator_job *job)
 {
     struct tx *tx = (struct tx *)job;

@@ -9,7 +9,8 @@
  * 4. It renames the directory to DATADIR_RESTORED_DIR, and asks the node to start again on it. If
  *    the node refuses, the rename is undone.
  *
- * The command succeeds only if the node's meta.json then has the restored generation. */
+ * The command succeeds only if the node's meta.json then has the restored *generation*, the new id
+ * that each restore gives a store. */
 #include "supervisor/backup/archive.h"
 
 #include <stdlib.h>
@@ -181,6 +182,8 @@ int archive_restore_run(const struct options *options)
         const struct layout_path incoming = layout_path(config.dir, DATADIR_INCOMING_DIR);
         member.dir = incoming.text;
         member.hand_over = hand_over;
+        /* An earlier run's download is resumed. restore_member calls hand_over, for steps 3 and 4,
+         * once the directory is filled. */
         if (restored_reopen_incoming(config.dir))
             status = restore_member(options, &config, &member);
         else
@@ -229,7 +232,8 @@ static bool ask_node(const struct config *config, bool only_asks, struct member 
     return is_ready;
 }
 
-/* Returns why some node forbids the restore, or NULL. */
+/* Returns why some node forbids the restore, or NULL. A node has a `refusal` if it runs, but the
+ * two nodes refuse a session, so --lost doesn't excuse it. */
 static const char *find_obstacle(const struct msg_cluster_reply *cluster,
                                  const struct member *member, uint64_t *ret_node)
 {
@@ -280,7 +284,8 @@ static bool check_peers(struct control_client *control, const struct member *mem
     }
 }
 
-/* The node's own meta.json has the new generation once it has taken the data. */
+/* Steps 3 and 4. If root runs the command, tree_give passes the files to the owner of the node's
+ * directory. The node's own meta.json has the new generation once it has taken the data. */
 static bool hand_over(const struct config *config, struct member *member)
 {
     const struct layout_path restored = layout_path(config->dir, DATADIR_RESTORED_DIR);
@@ -308,7 +313,9 @@ static bool hand_over(const struct config *config, struct member *member)
     return is_taken;
 }
 
-/* A node that doesn't answer decides at its next start (supervisor/files/restored.h). */
+/* Whether the node may still accept a restore. A node that doesn't answer counts as such: at its
+ * next start it removes the download, unless it waits for a restore
+ * (supervisor/files/restored.h). */
 static bool may_still_be_restored(const struct config *config)
 {
     const struct msg question = {.tag = TAG_reload_req, .u.reload_req.only_asks = true};

@@ -14,7 +14,9 @@
  * A *source* is one of the backups to restore from. It is *unpacked* if it was just downloaded from
  * the archive, and then its checksums aren't checked. --truncate gives up a bucket's log after its
  * first corruption, and --accept-loss only its corrupt events. To *divide* is to restore into more
- * buckets. `member` is NULL if the data is for a single node that doesn't run. */
+ * buckets. `member` is the running, empty node that the data is for, or NULL if it is for a single
+ * node that doesn't run. A `choice` is one backup's log of a bucket, and a *position* is a place in
+ * the global order of events. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -84,7 +86,8 @@ static bool choose(struct restore *restore)
 }
 
 /* Returns true if the bucket should have a log. A single node may have been told to run only some
- * buckets, so its complete backup may rightly lack one. */
+ * buckets, so its complete backup may rightly lack one. A cluster, which has several nodes or a
+ * membership list (`listed`), always has all. */
 static bool is_expected(const struct restore *restore, uint32_t bucket)
 {
     for (size_t i = 0; i < restore->count; i++) {

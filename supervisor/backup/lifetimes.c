@@ -1,8 +1,8 @@
 /* Keeps `restore --until` from leaving a change of a consumer group in only some of its buckets.
- * The restore cuts all logs at one position, but the entries of groups have none. So those after a
- * log's last restored transaction are *undated*, and would be dropped. `XGROUP` changes a group on
- * a key like `$all` in all buckets at once. This file finds such changes, and matches them across
- * logs:
+ * The restore cuts all logs at one position, a place in the global order of events, but the entries
+ * of groups have none. So those after a log's last restored transaction are *undated*, and would be
+ * dropped. `XGROUP` changes a group on a key like `$all` in all buckets at once. This file finds
+ * such changes, and matches them across logs:
  *
  * 1. Each log is read once. Every such change is an *edge*, and is numbered within its *series*:
  *    the edges of one kind for one group.
@@ -209,7 +209,8 @@ void lifetimes_release(struct lifetimes *lifetimes)
 
 /* --- Reading a log --- */
 
-/* Returns false if the segment is corrupt, which ends the reading. */
+/* Returns false if the segment is corrupt, which ends the reading. The caller knows that the
+ * entries up to kept_idx precede the cut, so these date edges too. */
 static bool read_segment(struct reading *reading, struct entries *entries, uint64_t segment)
 {
     while (entries->idx < entries->front.footer.last_idx) {
@@ -255,6 +256,10 @@ static void read_changes(struct reading *reading, const struct wal_entry *entry)
         edge_at(reading->lifetimes, i)->acks = reading->acks;
 }
 
+/* Follows one change of a group. CHANGE_NAME gives a consumer its number, the `holder`, and
+ * CHANGE_FORGET removes it. CHANGE_NEXT sets a partition's next event, and CHANGE_CLEAR drops its
+ * pending ones. CHANGE_ADD and CHANGE_WAIT make an event pending, CHANGE_HOLD passes it to another
+ * holder, and CHANGE_DONE acknowledges it. A `part` is the group's state in one partition. */
 static void read_change(struct reading *reading, const struct change *change)
 {
     struct group_trace *group = &reading->groups[change->group];
@@ -337,6 +342,8 @@ static void begin_group(struct reading *reading, const struct change *creation)
     add_edge(reading, EDGE_CREATE, group->token, false);
 }
 
+/* Adds an edge once the shape has moved all of the bucket's parts in order. The move is surely
+ * SETID if it has cleared a part, or set one back or to where it was. */
 static void read_move(struct reading *reading, const struct change *change)
 {
     const struct wal_config *wal = reading->log->wal;

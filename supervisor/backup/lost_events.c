@@ -2,7 +2,9 @@
  * --accept-loss`. It only reads the bucket's files. A sequence is an event's number in its
  * partition, and has no gaps. A checkpoint, at the start of each segment, has every partition's
  * next sequence. A sorted run is a copy of sealed segments, with each stream's events together as a
- * "slice". A trim moves a stream's first version.
+ * "slice". A trim moves a stream's first version, and is recorded by an event in the partition's
+ * stream `$deletions`. A position is an event's place in the global order, and ascends along a log.
+ * A slot is a partition's index within its bucket.
  *
  * 1. A walk over the intact entries and checkpoints follows each partition's sequences. Every
  *    sequence that is skipped is a lost event, whose position lies below the next known one.
@@ -141,6 +143,8 @@ static enum err on_segment(void *ctx, const struct segment_header *header,
 {
     struct survey *survey = ctx;
     struct lost_events *lost = survey->lost;
+    /* `reached` is the position of the last event before the segment. `high` also covers those of
+     * prepares of two-phase commits, and of bounds. */
     const struct wal_stamps stamps = wal_checkpoint_stamps(checkpoint);
     survey->open_gaps += follows_gap;
     lost->high = max_u64(lost->high, stamps.high);

@@ -16,7 +16,12 @@
  * 2. Nobody with another secret answers at a member's address.
  * 3. The node's own archive hasn't changed for three intervals, nor during the download.
  *
- * Any other restore makes a copy, such as a staging system, whose source may go on running. */
+ * Any other restore makes a copy, such as a staging system, whose source may go on running.
+ *
+ * `node` is the running, empty node; it *waits* if its archive has kept it from beginning a store.
+ * The nodes of network.peers have the indexes below its node_count. A *generation* is one store's
+ * folder in the archive. A `hindrance` is the node's reason why it can't listen for other members.
+ * The interval is archive.interval_ms. */
 #include "supervisor/backup/members.h"
 
 #include <stdio.h>
@@ -355,6 +360,8 @@ static bool choose_awaited(struct check *check)
 
 /* --- Whether somebody writes --- */
 
+/* Rule 3. The first call waits until the newest object is quiet_ms old, or the archive has been
+ * watched that long. A later call, after the download, only compares the fingerprint. */
 static bool check_quiet(struct check *check, struct buf *surveys, uint64_t generation)
 {
     struct source_members *members = check->members;

@@ -10,7 +10,9 @@
  *    those that are only in an open prepare. A suspect with all its events stored is dropped.
  * 3. A suspect is reported if it has a stored event, and both counts together fall short.
  *
- * So memory grows only with what the logs don't share. The logs are only read. */
+ * A position is a place in the global order of events, and all logs are complete up to `shared`. An
+ * ENTRY_SETTLED ends a prepare, by commit or abort. Memory grows only with what the logs don't
+ * share. The logs are only read. */
 #include "supervisor/backup/partial.h"
 
 #include <inttypes.h>

@@ -14,7 +14,11 @@
  * The lost events once had positions below their limits, so this order, earliest deadline first,
  * always finds positions for them. At the end, each partition must have all its sequences. NOOP
  * entries make up for lost ones, so that no entry gets a lower idx than it had, because receipts of
- * erasures name it. */
+ * erasures name it.
+ *
+ * A sequence is an event's number in its partition, and a slot a partition's index in the bucket. A
+ * lost event is KNOWN_RECORD if it was recovered, and KNOWN_NOTHING if not even its stream is
+ * known. A trim raises a stream's first version, and is recorded in the stream `$deletions`. */
 #include "supervisor/backup/refill.h"
 
 #include <inttypes.h>
@@ -218,7 +222,9 @@ static void pick(const struct refill *refill, struct candidate *record, struct c
     }
 }
 
-/* Returns the lowest position that the next event may have, or 0 in a log without positions. */
+/* Returns the lowest position that the next event may have, or 0 in a log without positions. It
+ * lies in the bucket's lane, the positions that no other bucket uses, unless this term's events are
+ * `inherited` from a divided bucket. */
 static uint64_t free_position(const struct refill_log *log)
 {
     const struct verify_positions *positions = &log->positions;

@@ -12,7 +12,9 @@
  * 5. Each change of a consumer group fits the groups' state (lost_groups.h).
  *
  * An entry that can't be made to fit gives ERR_INVALID. Events are encoded anew, but their
- * compressed content is copied as it is. */
+ * compressed content is copied as it is. A position is a place in the global order of events. An
+ * event or prepare is *emptied* if compaction has removed its content; it then states the log's
+ * hash chain after it, which can't be computed any more. A *short* entry is one without events. */
 #include "supervisor/backup/refill_log.h"
 
 #include <stdlib.h>
@@ -126,6 +128,8 @@ enum err refill_log_add_short(struct refill_log *log, enum entry_kind kind, stru
     return err == ERR_OK ? rewrite_add_short(&log->rewrite, kind, term, body) : err;
 }
 
+/* Replaces a lost beginning: a log starts with a configuration, here of this node as the only
+ * voter, and its events need a term of at least 1. */
 enum err refill_log_begin(struct refill_log *log)
 {
     const struct wal_config *config = log->config;
@@ -276,7 +280,9 @@ static enum err enter_term(struct refill_log *log, uint64_t term)
                          : err;
 }
 
-/* A divided bucket may have lost the bound that allows positions outside its lane. */
+/* Checks that the position ascends. A bucket that was divided from a larger one has positions
+ * outside its lane, and may have lost the entry that allows them: a bound with the value
+ * POSITION_OLD_END. That is then added again. */
 static enum err take_position(struct refill_log *log, uint64_t position)
 {
     struct verify_positions *positions = &log->positions;

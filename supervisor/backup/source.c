@@ -1,12 +1,13 @@
 /* Opens a backup for `sierradb restore`, and ranks the logs that several backups have of one
  * bucket. A `source` is a backup, and a `choice` its log of one bucket. Opening reads only
  * meta.json and backup.json, after verifying their checksums. A backup that was just unpacked from
- * an archive has none.
+ * an archive has no checksums. `facts` is the content of backup.json.
  *
  * Of two logs, the better one is decided by the first of these that tells them apart:
  * 1. It has committed entries that the other lacks.
  * 2. Its last entry has the higher term, and then the higher index. This is Raft's election rule: a
- *    longer log may end with entries that a later leader has replaced.
+ *    longer log may end with entries that a later leader has replaced. If either backup is of an
+ *    older version, which records no term, only the indexes are compared.
  * 3. It is intact, and the other is corrupt.
  * 4. Its backup is a consistent cut at a higher position in the global order.
  *

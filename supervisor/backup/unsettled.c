@@ -12,7 +12,11 @@
  *    has its commit record or another part, its parts are appended first. Otherwise it is aborted.
  *
  * So such a transaction is restored as a whole, or not at all. The exception is a settlement that
- * the backup lacks: that prepare is aborted, and counted as lost. */
+ * the backup lacks: that prepare is aborted, and counted as lost.
+ *
+ * A *prepare* is a log entry with a bucket's share of the transaction, and its *settlement* a later
+ * entry that commits or aborts it. The *cut* ends each log at one position in the global order of
+ * events. The transaction is committed once its commit record is stored. */
 #include "supervisor/backup/unsettled.h"
 
 #include <stdlib.h>

@@ -14,7 +14,11 @@
  *    unsettled.c does so here.
  *
  * The cut also undoes later erasures and changes of groups. Each of them is listed for the
- * operator, erasures with the command that repeats them. */
+ * operator, erasures with the command that repeats them.
+ *
+ * A source is *unpacked* if it comes from the archive, and a choice has `warnings` if its backup is
+ * incomplete. Stored positions begin at POSITION_FLOOR. LOG_BEGUN_IDX is the last entry before
+ * anything that clients do. */
 #include "supervisor/backup/until.h"
 
 #include <inttypes.h>
@@ -326,6 +330,7 @@ static enum err cut_segments(struct until *until, const char *dir, struct disk *
         cut.last = edge->entry;
         cut.segment = edge->segment;
     }
+    /* An archive's cut may vouch for further entries without a position, up to `kept`. */
     if (choice->kept.idx > cut.last.idx) {
         cut.last = choice->kept;
         cut.segment = choice->kept_segment;

@@ -1,9 +1,11 @@
 /* Runs `sierradb deletions`, which lists what was deleted, by whom, and whether a disk still has
  * it.
  *
- * The command first asks the node how far each replica has erased, and then prints the deletion log
- * in batches, oldest first. Each row ends with a command that repeats the deletion after a restore,
- * bounded so that it spares later events. The exit status is a failure if any record is missing. */
+ * The command first asks the node how far each replica has erased, and then prints the deletion
+ * log, the events of all `$deletions` streams, in batches, oldest first. A row is a JSON object, to
+ * which deletion_row_judge adds whether disks or the archive still have the content. Each row ends
+ * with a command that repeats the deletion after a restore, bounded so that it spares later events.
+ * The exit status is a failure if any record is missing. */
 #include "supervisor/client/deletions.h"
 
 #include <stdio.h>
@@ -189,6 +191,7 @@ static void bound_repeats(struct table *table)
         if (!is_del(row))
             continue;
         is_up = is_up && resp_client_read(client, &reply) == ERR_OK;
+        /* ESVER returns a stream's last version, or RESP3's null if it has no events. */
         if (!is_up || reply.ptr[0] != '_')
             bound_repeat(row);
     }

@@ -2,7 +2,11 @@
  * its pending events. Those are held by a consumer, delayed, or parked, which means set aside until
  * an operator acts. It asks INFO, XINFO and XPENDING, and prints tables or one JSON object. Each
  * list shows its first rows_max rows, and counts the rest. The settings come from INFO, because
- * XGROUP CONFIG needs permission to write. */
+ * XGROUP CONFIG needs permission to write.
+ *
+ * group_target_walk pages through XPENDING, for the parked events or the others. Parked ones belong
+ * to the pseudo-consumer GROUP_PARKED. search_take_row gives a row's values in the reply's order,
+ * without their names. */
 #include "supervisor/client/group_show.h"
 
 #include <stdio.h>
@@ -86,6 +90,7 @@ int group_show_run(const struct options *options)
     return done && show.is_complete ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
+/* The last argument of table_init has a bit for each column that is aligned left. */
 static void init_lists(struct show *show)
 {
     static const char *const consumers[] = {"CONSUMER", "PENDING", "IDLE"};
@@ -342,6 +347,8 @@ static void print_text(struct show *show)
     }
 }
 
+/* A group on a stream has no order, and the node's default lease and limit of deliveries don't
+ * apply to it. */
 static void print_settings(struct span line, struct buf *out)
 {
     const char *order = group_line_order(line);

@@ -25,7 +25,8 @@
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/group_list.h"
 
-/* The node reads a smaller number as a version or a sequence. No store is as old as this. */
+/* The node reads a smaller number as a version or a sequence, instead of a time. This one is in
+ * 2001, before any store's first event. */
 #define TIME_MS_MIN UINT64_C(1000000000000)
 #define BATCH_IDS   1000U
 
@@ -142,6 +143,7 @@ int groups_rewind_run(const struct options *options)
     struct start start = {0};
     struct span reply;
     uint64_t lag;
+    /* The words are `groups rewind KEY GROUP START`. */
     if (options->words_count == 5 && !parse_start(options->words[4], &start))
         return 2;
     const int status = group_target_open(&target, options, 1, 1);
@@ -213,6 +215,7 @@ static bool is_id(const char *text)
  * key. */
 static bool ask_lag(struct group_target *target, uint64_t *ret_lag)
 {
+    /* A row of XINFO GROUPS has the two fields at these indexes. */
     enum { GROUP_NAME = 0, GROUP_LAG = 5 };
     const struct span words[] = {span_str("XINFO"), span_str("GROUPS"), target->key};
     struct span reply;
@@ -340,6 +343,8 @@ static bool send_ids(struct group_target *target, const struct buf *ids, bool sk
         char digits[24];
         struct span reply;
         snprintf(digits, sizeof digits, "%zu", count);
+        /* XACK uses only the first three words. SILENT releases an event without counting a
+         * failure. */
         struct span words[6 + BATCH_IDS] = {span_str(skips ? "XACK" : "XNACK"),
                                             target->key,
                                             target->name,

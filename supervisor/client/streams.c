@@ -2,7 +2,8 @@
  *
  * The names come from SCAN and are sorted, or with --latest from ESTREAMS, newest first. Each
  * name's length and last event are then read in pipelined batches. A stream that has no events by
- * then is left out. */
+ * then is left out. A full name may begin with a *partition key* in braces, and a stream's versions
+ * count from 0. */
 #include "supervisor/client/streams.h"
 
 #include <search.h>

@@ -20,7 +20,8 @@
 #include "bucketd/readonly/disk_read.h"
 #include "supervisor/files/escaped.h"
 
-/* An erasure rewrites a slot in far less time than a further read of its file takes. */
+/* An erasure rewrites a part of a file in place, in far less time than a further read of that file
+ * takes. */
 #define TRIES 3U
 
 struct sequence_range {
@@ -187,7 +188,8 @@ static void print_header(const struct run_header *header, bool json)
            header->items, id->disk_id);
 }
 
-/* Prints one stream's slice, which must be unpacked. */
+/* Prints one stream's slice, which must be unpacked. An item begins with the length of its copy, or
+ * 0 if it is only an address. JSON gets the name without escaped_print's quotes. */
 static void print_slice(const struct slice *slice, size_t stored_len, bool json)
 {
     struct buf name = {0};

@@ -1,6 +1,16 @@
-/* Stands between archived and the other processes. It knows the lag by itself, from the buckets'
- * counters, so the lag also grows while archived is down. So does the age of the recovery point,
- * which it works out from netd's reports. */
+/* The supervisor's side of archiving. It takes the reports of archived, the process that uploads
+ * (*ships*) the logs of the buckets that this node leads, and answers with each one's *point*: its
+ * term and how far it is committed. From both it derives the archive's metrics, and the *note* that
+ * netd gossips to the other nodes.
+ *
+ * The lag follows from the buckets' own counters, so it also grows while archived is down. So does
+ * the age of the *recovery point*, the latest moment that the archive can restore, which is worked
+ * out from netd's reports.
+ *
+ * node->children[0] is netd, and the others are buckets. A child's archived_ms is a time by which
+ * the archive had all that was committed, and erasing_ms is since when an erasure has waited for
+ * the archive; 0 means none. A *generation* is the store's folder in the archive. An *unborn* node
+ * is empty, and begins no store until it knows that the archive has none. */
 #include "common/clock.h"
 #include "proto/roster_records.h"
 #include "supervisor/node/internal.h"
@@ -115,7 +125,8 @@ static bool is_outdated(const struct node *node, uint64_t asked_ms, uint64_t age
            node_now_ms() - asked_ms >= min_u64(2 * node->config->archive.interval_ms, age_ms_max);
 }
 
-/* archived asks for it each interval, but only while the node leads a bucket. */
+/* Whether the supervisor must ask for the store's position itself. archived asks each interval, but
+ * only while the node leads a bucket. */
 bool archive_wants_position(const struct node *node)
 {
     return is_outdated(node, node->archive_health.position_asked_ms, POSITION_MS_MAX);
@@ -146,7 +157,8 @@ void archive_on_cluster(struct node *node, const struct msg_cluster_reply *clust
     buf_release(&buckets);
 }
 
-/* A bucket whose process is down keeps its time. */
+/* Updates the child's archived_ms and erasing_ms. A bucket whose process is down keeps its
+ * times. */
 void archive_on_stats(struct node *node, struct node_child *child)
 {
     if (!is_on(node) || child->stats.text.len == 0)
@@ -165,6 +177,9 @@ void archive_on_stats(struct node *node, struct node_child *child)
     child->gone_idx = max_u64(child->gone_idx, shipped.erased_idx);
 }
 
+/* Packs a leader's point. Its idx is 0 unless the bucket has answered this round of questions, and
+ * has confirmed a commit index in a log that has begun. `rewrites` changes whenever compaction may
+ * have rewritten segments, and so also with each restart. */
 void archive_pack_point(const struct node *node, unsigned number, uint64_t req_id, struct buf *out)
 {
     const struct node_child *child = &node->children[number];
@@ -263,7 +278,8 @@ static struct backlog find_backlog(const struct node *node, struct buf *buckets)
     return backlog;
 }
 
-/* At the rate at which the backlog has shrunk, or else at the highest that is allowed. */
+/* Estimates the time to upload the backlog, at the rate at which it has shrunk, or else at the
+ * highest that is allowed. */
 static uint64_t estimate_upload_ms(const struct node *node, uint64_t bytes)
 {
     const struct archive_health *health = &node->archive_health;
@@ -279,7 +295,7 @@ static uint64_t recovery_age_ms(const struct node *node)
     return (uint64_t)((int64_t)node_now_ms() - node->archive_health.point.at_ms);
 }
 
-/* Empty: there is none. */
+/* Returns the archive's current error, or an empty text. */
 static struct span find_error(const struct node *node)
 {
     struct helper_state archived;
@@ -358,6 +374,8 @@ static unsigned count_stuck_erasures(const struct node *node)
     return count;
 }
 
+/* Prints the metrics. Returns the recovery point as a wall-clock time, or 0 if it is unknown or
+ * some bucket's archive has another history. */
 uint64_t archive_print_stats(const struct node *node, struct buf *out)
 {
     struct buf buckets = {0};

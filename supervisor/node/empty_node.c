@@ -6,7 +6,11 @@
  *   processes have already started. It returns whether they may start.
  * - A node without events follows a peer that was restored: it writes a meta.json with that peer's
  *   generation (the store's identity since the restore), and reloads.
- * - `sierradb archive restore` asks whether the node is empty, and then lets it reload. */
+ * - `sierradb archive restore` asks whether the node is empty, and then lets it reload. It may add
+ *   a *roll call*, in which the node asks who runs at the former members' addresses.
+ *
+ * To *reload* is to kill the node's processes and execute the supervisor again. node->children[0]
+ * is netd, and the others are buckets. */
 #include <errno.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -84,6 +88,9 @@ const char *empty_node_waits_for(const struct node *node)
 
 /* --- Restored nodes --- */
 
+/* A generation is a store's identity since its last restore, and GENERATION_INITIAL that of one
+ * that was never restored. `directory` is 0 unless this node has its own id in a membership list,
+ * as after joining. */
 void empty_node_on_peers(struct node *node)
 {
     const struct rec_netd_state *peers = &node->children[0].stats.netd;

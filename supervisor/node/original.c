@@ -2,8 +2,10 @@
  * name but other files and settings.
  *
  * A data directory of the original is recognised by its meta.json or a segment's magic, and is
- * refused unchanged. Its environment variables, configuration files and default directories each
- * get a warning, because they would otherwise be ignored in silence. */
+ * refused unchanged. Three other things of the original would be ignored in silence, and so get a
+ * warning: a SIERRA_ variable that names one of our keys, its configuration file unless a setting
+ * was read from one of ours, and its default data directory where the user may have meant that
+ * one. */
 #include "supervisor/node/original.h"
 
 #include <ctype.h>
@@ -57,7 +59,8 @@ void original_warn(const struct config *config)
     user_path("XDG_DATA_HOME", ".local/share", "sierradb/db", path);
     if (config_where_of(config, "", "dir") == NULL && has_data(path))
         warn_of_dir(config, path);
-    /* A volume at the original's path leaves this image's events in an anonymous one. */
+    /* Our container image keeps its data in /data. If the user mounts a volume at the original's
+     * path instead, the events end up in an anonymous volume. */
     if (strcmp(config->dir, "/data") == 0 && access(CONTAINER_DIR, F_OK) == 0)
         warn_of_dir(config, CONTAINER_DIR);
 }

@@ -209,6 +209,9 @@ static void print_moving(const struct msg_cluster_reply *reply)
     json_decref(status);
 }
 
+/* leaving_look counts the node's replicas that are moving (`moves`), and those that no other node
+ * can take (`stays`). `unheard` is 1 plus the index of an unreachable node because of which this
+ * one may still be needed, or 0. */
 static bool wait_until_empty(struct control_client *client, uint64_t node, bool json)
 {
     struct leaving told = {.node = node};

@@ -4,7 +4,11 @@
  * $ce-order, --all, --after or --since makes it a filter over all events instead (`of_all`), which
  * is packed as the arguments MATCH, EVENT and TAGS for the server. A word is a pattern if it has *,
  * ? or [ without a backslash. Combinations that can't be followed are refused, and those that
- * probably match nothing get a warning. */
+ * probably match nothing get a warning.
+ *
+ * The *ordered* keys read across streams: $all, or $ce-, $et- and $tag- with a category, an event
+ * type or a tag, which is the key's `name`. The category `order` has the streams whose names start
+ * with `order-` or `order:`. A name may begin with a *partition key* in braces. */
 #include "supervisor/operator/selection.h"
 
 #include <stdio.h>

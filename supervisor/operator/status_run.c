@@ -4,7 +4,9 @@
  *
  * With --wait it asks repeatedly, each time on a new connection, because the node may start or
  * restart meanwhile. The wait ends when the cluster is *settled*: it reports no problem, and no
- * replica is moving. It may *linger* a little longer while leaders are about to move. */
+ * replica is moving. It may *linger* a little longer while leaders are about to move. The exit
+ * status is then 0 if it has settled, EXIT_TIMED_OUT if it still replies but hasn't, and otherwise
+ * 1. */
 #include "supervisor/operator/status_run.h"
 
 #include <stdio.h>

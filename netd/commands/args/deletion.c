@@ -1,8 +1,9 @@
 /* Parses the arguments of the commands that delete: the trims of XTRIM and XADD, lists of ids,
  * EERASE's versions, and XCFGSET's retention. Errors have Redis's words where Redis has them.
  *
- * An event's id is VERSION-1, whereas Redis's ids are times. A MINID that looks like a time would
- * remove every event, so it is refused, or ignored in XADD's approximate trim. */
+ * An event's id is VERSION-1, whereas Redis's ids are times. A MINID that looks like a time, from
+ * DELETION_TIME_SURE (10^12) on, would remove every event, so it is refused, or ignored in XADD's
+ * approximate trim. */
 #include "netd/commands/args/deletion.h"
 
 #include <stdlib.h>
@@ -115,6 +116,8 @@ static bool trim_is_no_time(struct args *args, const struct trim_args *trim)
     return false;
 }
 
+/* Parses a list of ids into versions. An id that no event can have becomes NO_VERSION, which
+ * versions_sort drops, and is noted for a warning in the log (args_doubt). */
 bool args_versions(struct args *args, struct buf *versions)
 {
     while (args->left > 0) {
@@ -222,6 +225,8 @@ static bool take_limit(struct args *args, const char *what, uint64_t most, uint6
     return false;
 }
 
+/* Parses `THROUGH version` or `VERSIONS version ...`. With DELETION_BOUNDED the stream must have
+ * had `number` events, and THROUGH erases just those, so a repeat can't hit newer ones. */
 bool args_eerase(struct args *args, struct buf *versions, struct rec_deletion_ask *ret_ask)
 {
     const bool is_whole = args_take_word(args, "THROUGH");

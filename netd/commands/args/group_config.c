@@ -90,6 +90,9 @@ bool args_group_settings(struct args *args, struct msg_group_req *req, struct bu
 
 /* --- the start --- */
 
+/* A key of all partitions has ids of the form PARTITION-N, so any first part that is as large as
+ * the lowest position's milliseconds means the global order. For other keys it must look like a
+ * Redis time. */
 bool args_group_start(struct args *id, const struct key *key, struct msg_group_req *req)
 {
     const bool moves = req->op == GROUP_MOVE;
@@ -224,6 +227,8 @@ static bool take_filter(struct args *args, const struct key *key, struct buf *fi
 
 /* --- a filter's words --- */
 
+/* A stored filter is a list of words: MATCH patterns (FILTER_PLAIN), and then items that are joined
+ * by OR. Each item opens with a FILTER_ITEM, which its event types and tags follow. */
 void filter_each_word(struct span filter, void (*each)(void *ctx, struct span word), void *ctx)
 {
     struct rec_filter_word word;

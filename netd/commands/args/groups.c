@@ -16,6 +16,8 @@ static bool is_one_tag(struct args *args, struct span tag);
 static bool take_name(struct args *args, const char *what, struct span *ret_name);
 static struct group_place place_from(const struct key *key, struct entry_id id);
 
+/* A group's key is a stream, $partition-N, $all, or $ce-, $et- or $tag- followed by a category, an
+ * event type or a tag, which is then the key's `name`. Other keys with a $ are refused. */
 bool args_group_key(struct args *args, uint32_t partition_count, struct key *ret_key)
 {
     if (!args_key(args, partition_count, ret_key))

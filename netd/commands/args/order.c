@@ -5,7 +5,8 @@
  * consumer groups look alike. A number whose size shows it to be of the wrong kind is refused with
  * advice, because it would silently select the wrong events.
  *
- * Events that were stored before positions were turned on have computed ones, up to
+ * A position is about the nanoseconds since 1970, and time_unit_of guesses a number's unit from its
+ * size. Events that were stored before positions were turned on have computed ones, up to
  * POSITION_OLD_END. A small number may be one of those, so some numbers that look like milliseconds
  * are accepted with a *doubt*, which is a warning in the log. */
 #include "netd/commands/args/order.h"

@@ -5,7 +5,11 @@
  * An item is EVENT with event types, TAGS with tags that must all be there, or both. The query is
  * packed as a filter (proto/filter.h): its key, its patterns, and then its items. Options may stand
  * before or after it, each once. Items, types and tags are each limited to QUERY_WORDS_MAX, over
- * all conditions of a transaction together. */
+ * all conditions of a transaction together.
+ *
+ * EQUERY reads the matching events, and EUNLESS makes a transaction demand that there are none. KEY
+ * is a partition key, which the streams with the same {tag} in their names share. A *position* is
+ * an event's place in the global order. The options for *deciding* are STATE and CONSISTENCY. */
 #include "netd/commands/args/query.h"
 
 #include "common/stream_name.h"
@@ -130,7 +134,8 @@ static bool parse_after(struct args *args, unsigned *given, uint64_t *after)
     return true;
 }
 
-/* An id that XADD returns looks like that of a position, but is a stream's version. */
+/* Parses a position, which may be written as an id MS-N. An id that XADD returns looks the same,
+ * but has a stream's version, and is told by being lower than any position. */
 static bool parse_position(struct args *args, const char *what, uint64_t *ret_position)
 {
     struct entry_id id;

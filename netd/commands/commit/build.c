@@ -85,6 +85,8 @@ void commit_release_keys(struct commit *commit)
     buf_release(&commit->keys);
 }
 
+/* A command's *scope* is a stream, within which its id is unique. The guard fails if a request with
+ * another hash, kept in the guard's `length`, has stored the command's event id. */
 static void take_command(struct build *build)
 {
     const struct commit_parser *parser = &build->parser;
@@ -144,6 +146,8 @@ static enum handled add_event(struct build *build, struct append_args *event)
     } else {
         const struct request_stream of = {request_id, &event->partition_key, event->stream};
         event->event_id = request_ids_event(&of, number);
+        /* Older clients store the same event by IDEMPOTENCY_KEY, which gives another id. The bucket
+         * then takes either id for a duplicate. */
         if (build->parser.is_compat && request_ids_older_event(&of, number, &other_id))
             event->other_id = span_of(other_id.bytes, sizeof other_id);
     }
@@ -195,6 +199,8 @@ static bool add_conditions(struct build *build, struct args clauses)
             continue;
         const struct eunless_args *condition = &clause.unless.condition;
         is_right = exec_add_condition(exec, &clauses, condition, &written, parser.guards);
+        /* The token is from the client's read. This guard fails if events of the key have been
+         * erased since, which the condition alone wouldn't notice. */
         if (clause.unless.has_token)
             exec_add_guard(exec, &condition->query.key,
                            &(struct rec_guard){.stream = span_str("*"),
@@ -225,7 +231,8 @@ static enum handled admit(struct commit *commit)
 }
 
 /* Returns HANDLED_STALL if an earlier write of the connection must end first, which then wakes the
- * connection. */
+ * connection. `deciding` counts the connection's ECOMMITs in flight, so the first test asks whether
+ * any other append is. */
 static enum handled take_turn(const struct build *build)
 {
     struct commit *commit = build->commit;

@@ -82,7 +82,9 @@ static void on_refused(struct exec *exec, const struct msg *reply)
     go_on((struct commit *)exec);
 }
 
-/* Takes the next step after a refused append or a finished round of questions. */
+/* Takes the next step after a refused append or a finished round of questions. ERR_CLASS_NONE is
+ * success or a final refusal, as opposed to an error that asks for a retry or leaves the outcome
+ * unknown. ERR_REPEAT says that another request has committed the COMMAND. */
 static void go_on(struct commit *commit)
 {
     const enum err err = (enum err)commit->failure.error;
@@ -172,6 +174,7 @@ static void ask(struct lookup *lookup, uint32_t partition)
     lookup_send(lookup, on_answer);
 }
 
+/* append_end returns false if the client has left, and the request is gone. */
 static void on_answer(struct call *call, const struct msg *reply)
 {
     struct request *request = lookup_of_call(call)->request;
@@ -184,6 +187,8 @@ static void on_answer(struct call *call, const struct msg *reply)
         go_on(commit);
 }
 
+/* An ACK names a *ticket*, one delivery of an event to a consumer group. It is `lost` if the event
+ * is pending by another delivery, and then counts as a failed guard (ERR_CHANGED). */
 static void on_acknowledged(struct commit *commit, const struct msg_group_reply *reply)
 {
     struct rec_group_acks acks;

@@ -69,6 +69,8 @@ enum handled commit_begin_read(struct request *request, const struct deciding_ar
     return lookup_demand_upgrade(request, DATA_FORMAT_COMMITS);
 }
 
+/* Runs after the page of events was read. scan->from is then the version after the page, and
+ * lookup->first the stream's first version. */
 void commit_answer_state(struct request *request)
 {
     struct lookup *lookup = &request->lookup;
@@ -99,8 +101,9 @@ static void ask_ends(struct lookup *lookup)
     lookup_send(lookup, on_ends);
 }
 
-/* Takes the stream's ends. From here on lookup->answer keeps them, and the cursor's range is that
- * of the sequences in which the deletion may be recorded. */
+/* Takes the stream's ends. If it has no events left, it isn't `present`, and `first` is its next
+ * version. From here on lookup->answer keeps them, and the cursor's range is that of the sequences
+ * in which the deletion may be recorded. */
 static void on_ends(struct call *call, const struct msg *reply)
 {
     struct lookup *lookup = lookup_of_call(call);
@@ -120,7 +123,8 @@ static void on_ends(struct call *call, const struct msg *reply)
 }
 
 /* Asks for the first event from this version on. A scan with a watermark goes to the bucket, which
- * alone knows `first_before` and trimmed events. */
+ * alone knows trimmed events, and `first_before`: where the stream began when the event was
+ * appended. */
 static void ask_event(struct lookup *lookup, uint64_t version, bool is_trimmed,
                       void (*done)(struct call *call, const struct msg *reply))
 {

@@ -7,7 +7,11 @@
  *    request. HANDLED_LATER means that all is well so far, HANDLED_STALL that the client must wait,
  *    and any other result a refusal.
  * 2. exec_appends_send submits them. The outcome goes to exec->go_on, or to exec->on_failure.
- * 3. exec_appends_answer then writes one command's reply at a time. */
+ * 3. exec_appends_answer then writes one command's reply at a time.
+ *
+ * A partition key groups the streams that are stored in one partition. A condition (EUNLESS)
+ * demands that no event matches a query. A bucket reports a failed guard or condition as
+ * ERR_CHANGED, which EXEC answers as a conflict. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -96,6 +100,8 @@ void exec_append_end(struct exec *exec)
     all->given_key |= before.given_key;
 }
 
+/* Chooses between one entry and two phases. One entry needs appends, a single partition key, and
+ * all acknowledged events in that key's partition. */
 enum handled exec_appends_plan(struct exec *exec)
 {
     if (exec->append_count == 0 || !exec_has_one_key(exec) ||

@@ -242,6 +242,8 @@ static void on_found(void *ctx, const struct bucket_holds *buckets)
     buf_release(&rows);
 }
 
+/* Obeys the operator if the deciding bucket agrees, or can't tell the outcome. On a single node,
+ * ABORT of a committed transaction first commits all parts that can be read. */
 static void on_outcome(struct call *call, const struct msg *reply)
 {
     struct request *request = (struct request *)((char *)call - offsetof(struct request, call));
@@ -264,8 +266,8 @@ static void settle(struct request *request, bool commit,
             .deadline_ms = deadline_in(request, LIST_WAIT_MS), .ctx = request, .done = done});
 }
 
-/* A single node can't repair a corrupt prepare. So a committed transaction may lose such parts, but
- * only when all others are stored. */
+/* A single node can't repair a corrupt prepare, which its bucket reports as ERR_READ. So a
+ * committed transaction may lose such parts, but only when all others are stored. */
 static void on_committed(void *ctx, const struct bucket_holds *buckets)
 {
     struct request *request = ctx;

@@ -6,7 +6,11 @@
  * Clients go through pending events by their ids, and neighbouring ids may lie in different
  * buckets. So unless the command names its events, all buckets first list their candidates, and the
  * first ones by id are chosen here. Then the buckets are asked for the chosen ones, and check once
- * more that they may be delivered. */
+ * more that they may be delivered.
+ *
+ * group_succeeded and group_nodes_know write the error when they return false; the latter fails
+ * while some node is too old for the command. GROUP_OWN limits a request to one consumer's events.
+ * A *ticket* is an id with the token of one delivery, and a *parked* event is a dead letter. */
 #include <stdlib.h>
 
 #include "netd/commands/groups/work.h"
@@ -176,6 +180,8 @@ static void on_own_listed(struct group_work *work)
     claim(work);
 }
 
+/* Chooses XAUTOCLAIM's events. One that `waits`, for an earlier event or for its retry's time, is
+ * skipped. One that isn't `held` was given back by XNACK, and can be claimed at once. */
 static void on_listed(struct group_work *work)
 {
     if (!group_succeeded(work)) {

@@ -7,7 +7,13 @@
  * counts.
  *
  * A command isn't atomic across buckets, but repeating a bucket's part changes nothing. So if one
- * bucket fails, the error tells the client to send the command again. */
+ * bucket fails, the error tells the client to send the command again.
+ *
+ * A bucket's count is 1 if it has created or destroyed the group, or added the consumer. For the
+ * other commands it is the number of pending events concerned. group_outcome and group_succeeded
+ * write the error when they return false. A *position* is a place in the global order of events,
+ * and about a time in nanoseconds. The *data format* rises when something is stored that older
+ * versions can't read. */
 #include "common/data_format.h"
 #include "netd/commands/append.h"
 #include "netd/commands/args/group_config.h"

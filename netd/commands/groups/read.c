@@ -9,7 +9,11 @@
  * skips those that have promised to.
  *
  * Each delivery, and each request that may have made one, is noted as a *gift*. If it doesn't reach
- * the client's reply, it is returned to its bucket, which knows it by the request's token. */
+ * the client's reply, it is returned to its bucket, which knows it by the request's token.
+ *
+ * A *lease* is the time for which a consumer keeps a delivered event before it is delivered again.
+ * A source's `waiter` is its place in the wait queue, and has no `line` without BLOCK. waiter_pick
+ * names a bucket that is worth asking. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -304,6 +308,8 @@ static void on_answer(struct call *call, const struct msg *reply)
         on_events(work, said);
         return;
     }
+    /* The last two outcomes say that too many events are pending: in this group, or in all groups
+     * of the bucket. A count of 0 then means that other groups alone are the cause. */
     bool full = said != NULL && said->outcome >= GROUP_FULL;
     uint32_t count = (uint32_t)BUF_COUNT(bool, &reading->drained);
     reading->full += full;
@@ -422,8 +428,8 @@ static void refuse(struct group_work *work, const struct msg_group_reply *reply)
     group_end(work);
 }
 
-/* Replies, or blocks. A blocking read ignores a bucket's temporary failure if another bucket was
- * heard. */
+/* Replies, or blocks. A blocking read ignores a bucket's temporary failure, one with an error
+ * class, if another bucket was heard. A full disk doesn't count as temporary. */
 static void end_round(struct group_work *work)
 {
     struct group_reading *reading = work->reading;

@@ -1,7 +1,8 @@
-/* Runs one read in the global order of events, as a state machine whose current state is `step`.
- * The steps are: check the checkpoint or find the store's end, if asked; gather events from the
- * merge of all buckets; block, if there are none; and reply. XRANGE returns all events that it asks
- * for, whereas XREAD and ESCAN may reply with a prefix, from which the client goes on.
+/* Runs one read of a key such as $all, in the global order of events, as a state machine whose
+ * current state is `step`. The steps are: check the checkpoint or find the store's end, if asked;
+ * gather events from the merge of all buckets; block, if there are none; and reply. XRANGE returns
+ * all events that it asks for, whereas XREAD and ESCAN may reply with a prefix, from which the
+ * client goes on.
  *
  * A read begins when its reply is the next one of its connection, so a pipeline holds one merge at
  * a time. It gathers its events, and writes them behind their number.
@@ -12,7 +13,11 @@
  * The `reader` does the merge, and calls on_wake when it can go on. It *follows* once it takes live
  * events. A *position* is an event's place in the global order, and a *place* is one of the slots
  * that limit concurrent merges. A *checkpoint* is a position with the store's history, which the
- * *lineage* of restores and the buckets' *heads*, their last positions, must confirm. */
+ * *lineage* of restores and the buckets' *heads*, their last positions, must confirm.
+ *
+ * ESCAN's option WHOLE ends a page between transactions, DELETIONS merges in the records of
+ * deletions, and READER names the client for the status. ORDER_PENDING means that on_wake will
+ * follow. */
 #include "netd/commands/order/read.h"
 
 #include <stdlib.h>
