@@ -3,7 +3,13 @@
  * those of the rule, and records that in `$deletions`. The logs here have no positions.
  *
  * check_stream(run, name, first, events) asserts a stream's first version, and has an `e` for each
- * event that is left. WITHIN_NS is one second. */
+ * event that is left. WITHIN_NS is one second.
+ *
+ * A rule is PATTERN=DAYSd, or PATTERN=EVENTS for a count. A segment is one file of the log, and the
+ * walk trims a segment's events once its last one is old enough, so an event lives for up to about
+ * 1.25 times its age. `$deletions` is the stream that logs deletions, and last_deletion returns its
+ * newest event, whose metadata lists the trimmed streams as JSON objects. A cold disk makes the
+ * walk wait for its reads. */
 #include "bucketd/core/bucket_internal.h"
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
@@ -67,6 +73,8 @@ START_TEST(each_stream_goes_by_the_first_rule_that_matches)
     check_goes_between(run, "long", 72, 84);
     const struct rec_stored_event record = last_deletion(run);
     ck_assert(span_equal(record.payload, span_str("{\"rule\":\"*=3d\"}")));
+    /* The record names one stream, since "trimmed" is empty already. It is the third in
+     * `$deletions`, after the client's trim and that of "short". */
     ck_assert_ptr_null(memmem(record.metadata.ptr, record.metadata.len, "},{", 3));
     ck_assert_uint_eq(record.version, 2);
     check_stream(run, "counted", 0, "e");
@@ -96,6 +104,7 @@ static struct bucket_run *open_with_streams(unsigned count, const char *rules)
     return run;
 }
 
+/* 258 streams take two records. The second has version 1, and lists two streams. */
 START_TEST(a_record_names_at_most_256_streams)
 {
     struct bucket_run *run = open_with_streams(258, "*=2d");
@@ -117,6 +126,7 @@ START_TEST(a_record_names_at_most_256_streams)
 }
 END_TEST
 
+/* The first millisecond of the hour starts the walk, whose reads then fail. */
 START_TEST(a_walk_that_fails_is_repeated_an_hour_later)
 {
     struct bucket_run *run = open_with_streams(1, "*=2d");
@@ -154,7 +164,8 @@ START_TEST(rules_wait_until_the_data_format_allows_deletions)
 }
 END_TEST
 
-/* Replaces the check for locks: the key of "s0" is locked, and its trim joins the wait queue. */
+/* Replaces the check for locks, which prepared two-phase commits hold on partition keys: the key of
+ * "s0" is locked, and its trim joins the wait queue. */
 static enum err admit_to_line(struct transactions *transactions, const struct own_write *write)
 {
     (void)transactions;
@@ -188,6 +199,7 @@ START_TEST(a_stream_with_a_locked_key_is_not_forgotten)
 }
 END_TEST
 
+/* The wait queue calls expiry_resume with a trim that has waited for its key. */
 START_TEST(a_trim_that_has_waited_is_stored_once_and_only_when_its_key_is_free)
 {
     const struct own_write write = {
@@ -225,6 +237,7 @@ START_TEST(a_missing_segment_holds_up_no_later_one)
     struct log_count warnings = {.text = "deletion.rule_waits"};
     log_count_begin(run, &warnings);
     pass_until(run, 3 + AGE_H);
+    /* The first rule has dealt with all segments before the open one. */
     ck_assert_uint_eq(run->bucket->writer.expiry.done_below[0], wal_segment(run->bucket->wal));
     ck_assert_uint_le(warnings.lines, 1);
     bucket_run_free(run);

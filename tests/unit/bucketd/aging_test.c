@@ -4,7 +4,12 @@
  *
  * Ages are kept in a table of *marks*, each of which says that the log up to a *point* was
  * committed by a time. The leader now and then writes that table into the log, as a *record*, from
- * which a restart goes on. The last tests cover the record's encoding and the table. */
+ * which a restart goes on. The last tests cover the record's encoding and the table.
+ *
+ * A bucket is one replicated log. A position is an event's place in the global order, about the
+ * wall clock's nanoseconds. let_pass advances both clocks, and a change of `clock_ms` moves only
+ * the wall clock. wal_leave starts a new segment. The bounds allow an hour for the rules, which are
+ * applied hourly, and up to another after a restart, since records are at most an hour apart. */
 #include "bucketd/core/bucket_internal.h"
 #include "tests/sim/prng.h"
 #include "tests/unit/bucketd/deletion_run.h"
@@ -90,6 +95,7 @@ static void check_goes_between(struct bucket_run *run, uint64_t least_ns, uint64
     ck_assert_uint_eq(first_of(run, "s"), first + 1);
 }
 
+/* Returns by how many seconds the bucket reports its trims to be later than the wall clock says. */
 static uint64_t delay_s_of(const struct bucket_run *run)
 {
     struct replica_state state;
@@ -173,6 +179,8 @@ START_TEST(downtime_delays_a_trim_and_is_reported_until_then)
 }
 END_TEST
 
+/* bucket_stop writes a last record, whose ages are in whole seconds. restart_after alone writes
+ * none, and so stands for a crash. */
 START_TEST(a_graceful_stop_loses_less_than_a_second)
 {
     struct bucket_run *run = open_retaining(BY_MAX_AGE);
@@ -189,6 +197,8 @@ START_TEST(a_graceful_stop_loses_less_than_a_second)
 }
 END_TEST
 
+/* The interval between records is at most a quarter of the time for which the process has had
+ * retention, except in its first seconds. */
 START_TEST(a_node_that_crashes_often_keeps_three_quarters_of_its_time)
 {
     struct bucket_run *run = open_retaining(_i);
@@ -216,6 +226,8 @@ START_TEST(retention_that_is_turned_on_later_knows_the_ages)
     append_now(run, "other");
     retain(run, _i);
     let_pass(run, MINUTE_NS);
+    /* The 12 events are 12 days to 1 day old. The ninth is just at the age of 4 days, and may be
+     * late, because the table knows an age only to a 32nd. */
     ck_assert_uint_ge(first_of(run, "s"), 8);
     let_pass(run, 21 * HOUR_NS - MINUTE_NS);
     ck_assert_uint_eq(first_of(run, "s"), 9);
@@ -271,12 +283,14 @@ START_TEST(a_stream_that_empties_and_refills_adds_few_records)
         ck_assert_uint_eq(first_of(run, "s"), i + 1);
         append_now(run, "s");
     }
+    /* Records are log entries without events, and the 200 refills may add at most 40 of those. */
     ck_assert_uint_le(wal_last_idx(run->bucket->wal), stats_of(run).events + 40);
     bucket_run_free(run);
 }
 END_TEST
 
-/* A program that knows only that data format would take the record for corruption. */
+/* Records are stored as changes of consumer groups. A program whose data format has no groups would
+ * take one for corruption. */
 START_TEST(a_log_whose_format_has_no_groups_gets_no_record)
 {
     struct bucket_run *run = bucket_run_new();
@@ -292,7 +306,9 @@ END_TEST
 
 /* --- the record, and the table --- */
 
-/* A record of ages shares its encoding with the changes of consumer groups, such as CHANGE_HOLD. */
+/* A record of ages shares its encoding with the changes of consumer groups, such as CHANGE_HOLD. A
+ * change leaves out its *holding* (who has the event) if the previous one had the same, and a
+ * record between two must not spoil that. */
 START_TEST(a_holding_behind_a_record_is_stated_again)
 {
     const struct change hold = {.kind = CHANGE_HOLD, .holding = {HOLDER_FIRST, 7, 1, 0}};
@@ -323,7 +339,9 @@ END_TEST
 
 #define POINTS 20000U
 
-/* Bursts alternate with pauses of up to a day. */
+/* Bursts alternate with pauses, of up to 19 hours in the last case. The table joins marks and keeps
+ * the later time, which may make an event younger by a 32nd of its age, or by 50 ms. `first_ms` is
+ * the time of the earliest joined mark. */
 START_TEST(the_table_stays_small_and_is_never_early_nor_much_late)
 {
     struct prng prng = {.state = (uint64_t)_i};
@@ -349,6 +367,7 @@ START_TEST(the_table_stays_small_and_is_never_early_nor_much_late)
 }
 END_TEST
 
+/* age_table_merge returns whether the fact has made some events older. */
 START_TEST(merged_facts_give_each_point_its_earliest_time)
 {
     enum { FEW = 30 };

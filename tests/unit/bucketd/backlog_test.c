@@ -5,7 +5,12 @@
  * The group "g" reads the streams "job-own" and "job-other" by their category. A deletion in
  * "job-own" must find that stream's *pending* (delivered, but unacknowledged) events: a trim with
  * ACKED stops at the first, and other deletions acknowledge them. After 16 events of other streams,
- * that search *leaps* ahead by way of the stream's own versions. */
+ * that search *leaps* ahead by way of the stream's own versions.
+ *
+ * All events are in partition 0, and a *place* is an event's partition and sequence number. The
+ * `ledger` has the groups' state as committed, and as `newest` with the leader's uncommitted
+ * changes. DELETION_KEEP with the default number 0 trims all events, and DELETION_EVENTS erases
+ * single versions. let_pass runs the bucket in virtual time, and WITHIN_NS is one second. */
 #include <time.h>
 
 #include "bucketd/core/bucket_internal.h"
@@ -135,7 +140,8 @@ START_TEST(a_backlog_of_other_streams_is_leapt_over)
         delete_own(world, (struct rec_deletion_ask){.kind = DELETION_EVENTS,
                                                     .versions = span_of(&version, sizeof version)}),
         1);
-    /* The deletion's own entry has acknowledged its event, so that no sweep had to follow. */
+    /* The deletion's own entry has acknowledged its event, so that no sweep had to follow. Only
+     * then does `acknowledging` have the deletion's id, and otherwise it is nil. */
     ck_assert(!is_pending(world, world->own[version]));
     ck_assert(!uuid_equal(&world->run->bucket->consumers.acknowledging, &(struct uuid){{0}}));
     ck_assert_uint_eq(delete_own(world, trim_acked), 1);
@@ -208,8 +214,10 @@ static void send_trim(struct bucket_run *run, uint64_t below)
     buf_release(&asks);
 }
 
-/* Returns the CPU time of ten pairs of queries. It is the least of 20 tries, so that a busy machine
- * doesn't count. */
+/* Returns the CPU time of ten pairs of queries. deletions_will_take tells whether an uncommitted
+ * entry deletes a version. deletions_first takes a stream's first version at the end of the log,
+ * and returns the one that readers must see. The time is the least of 20 tries, so that a busy
+ * machine doesn't count. */
 static uint64_t cost_of_questions_ns(const struct deletions *deletions)
 {
     uint64_t least_ns = UINT64_MAX;
@@ -252,7 +260,8 @@ START_TEST(no_question_walks_the_uncommitted_deletions)
 END_TEST
 
 /* Consumers without pending events expire after an idle day, although nobody reads their group.
- * There are more of them than one decision expires. */
+ * There are more of them than one log entry expires. Of "ann", "has only asked" and the numbered
+ * ones, only "ann" with her pending event and "7", which has asked again, stay. */
 START_TEST(idle_consumers_expire)
 {
     enum { NAMED = 1100 };
@@ -297,6 +306,8 @@ START_TEST(what_lies_beyond_the_reads_of_a_deletion_is_acknowledged_later)
 }
 END_TEST
 
+/* The three trims are the entries idx + 1 to idx + 3. The first is committed, and the third is
+ * truncated from the log (*cut*). */
 START_TEST(readers_see_each_trim_when_it_is_committed_and_none_that_is_cut)
 {
     struct world *world = world_new();

@@ -1,7 +1,12 @@
 /* Tests the encoding of consumer groups with random data. A *change* is one step of a group's state
  * as the log stores it, and a snapshot is a list of changes. Changes are read as they were written;
  * any bytes make a state that can be saved and loaded again; and a snapshot file with any flipped
- * or missing byte is refused. */
+ * or missing byte is refused.
+ *
+ * The kinds from CHANGE_NEXT on name a partition, and those from CHANGE_ADD on concern one event,
+ * by its *place*: partition and number. A *holding* says which consumer has the event, and a `tag`
+ * is the hash of its ordering key. assert_same compares only the fields that a kind stores. Changes
+ * of one kind to consecutive events are stored as one *run*. */
 #include <stdio.h>
 
 #include "bucketd/core/groups/file.h"
@@ -130,6 +135,8 @@ START_TEST(any_state_is_made_again_from_its_changes)
 }
 END_TEST
 
+/* A snapshot belongs to one segment of the log. Its `salt` identifies that segment and its bucket,
+ * and `end` has the index and chain hash of the segment's last entry. */
 START_TEST(a_file_with_any_fault_is_refused)
 {
     struct prng prng = {.state = 1};

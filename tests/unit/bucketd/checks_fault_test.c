@@ -4,7 +4,13 @@
  *
  * The test plays netd, with small numbers for transactions, keys and event ids. WRITE(key, event,
  * stream) appends an event. hold() prepares a transaction: it logs the writes for each key (its
- * *parts*), and locks the keys (a *hold*). A *settlement* then stores or drops the parts. */
+ * *parts*), and locks the keys (a *hold*). A *settlement* then stores or drops the parts.
+ *
+ * netd is the process that sends a bucket (one replicated log) its requests. Each ask_ function
+ * returns a request id, whose reply the CHECK macros await; CHECK_SAYS also checks how the error's
+ * text begins. A *guard* expects a stream's length, or that no other request has an event id. A
+ * *condition* expects that no event matches a filter. The last argument of ask_settle is true for a
+ * commit. ask_outcome(run, transaction, event) asks whether that commit event is stored. */
 #include <stdio.h>
 
 #include "proto/filter.h"
@@ -61,6 +67,7 @@ static void empty_caches(void)
     run->mem->cold = true;
 }
 
+/* Sends a request for key 1. One without events only has its checks run. */
 static uint64_t ask_of_key(struct msg_append_req req)
 {
     req.partition_key = key_of(1);
@@ -150,6 +157,8 @@ START_TEST(a_check_that_cannot_read_never_passes)
 }
 END_TEST
 
+/* Requests of one `origin` (a netd) are stored in the order of their `number`. So number 1 is
+ * refused while the outcome of number 0 is unknown. */
 START_TEST(a_retry_that_cannot_be_looked_up_is_in_doubt_and_is_not_overtaken)
 {
     lose_segment(0);
@@ -160,6 +169,7 @@ START_TEST(a_retry_that_cannot_be_looked_up_is_in_doubt_and_is_not_overtaken)
 }
 END_TEST
 
+/* The queued append gets version 1 after an abort, and 2 after a commit. */
 START_TEST(a_settlement_waits_for_the_disk)
 {
     hold(run, 2, SHARES(WRITE(1, 2, "old")));
@@ -182,6 +192,8 @@ START_TEST(a_part_whose_version_cannot_be_read_keeps_its_hold)
 }
 END_TEST
 
+/* The failed commit has stored the first part, so an abort is refused later. The last prepare shows
+ * that each part is stored once: WATCH(key, stream, n) expects a length of n. */
 START_TEST(a_part_that_fits_no_segment_keeps_its_hold_until_they_are_larger)
 {
     hold(run, 2,
@@ -265,6 +277,7 @@ START_TEST(a_log_that_is_corrupt_near_its_end_decides_nothing)
 }
 END_TEST
 
+/* The file `holds` is a sealed segment's snapshot of the open holds. */
 START_TEST(a_hold_that_may_be_lost_is_not_reported_as_ended)
 {
     hold(run, 2, SHARES(WRITE(2, 2, "new")));

@@ -4,8 +4,13 @@
  * The test plays netd, with small numbers for keys and event ids. add() collects events, and
  * send_added() sends them, by default under key 1. Each sender returns a request id, whose reply
  * the CHECK macros await; CHECK_SAYS also checks how the error's text begins. A *guard* is a
- * precondition of an append, and hold() prepares a transaction over several keys, which locks
- * them. */
+ * precondition of an append, and hold() prepares a transaction over several keys, which locks them.
+ *
+ * netd is the process that sends a bucket its requests. Keys and event ids embed their partition:
+ * key_of and event_of give partition 0, the bucket's only one, and bucket_run_key(1) gives another.
+ * WRITE(key, event, stream) is an event to append, and WATCH(key, stream, n) a guard for a length
+ * of n. ask_deletion(run, key, stream, event) erases a whole stream. APPEND_LOOKS_UP stores
+ * nothing, and replies ERR_NOTFOUND to a request that is valid and new. */
 #include "bucketd/core/events/events.h"
 #include "proto/deletion.h"
 #include "proto/extensions.h"
@@ -124,6 +129,9 @@ START_TEST(an_event_is_stored_at_each_limit_and_refused_beyond_it)
 }
 END_TEST
 
+/* `proposal` is the least position in the global order that the events may get, and
+ * STAMPS_ASKED_MAX its limit. `events_in_all` counts a transaction's events under all of its
+ * keys. */
 START_TEST(a_request_must_agree_with_its_events)
 {
     const struct {
@@ -161,6 +169,8 @@ START_TEST(a_request_must_agree_with_its_events)
 }
 END_TEST
 
+/* A size includes the stream's name, which has one byte, and the event type, which is "Tested" in a
+ * share. */
 START_TEST(all_fields_and_all_keys_count_for_the_size_of_a_transaction)
 {
     run->config.transaction_bytes_max = 100;
@@ -193,6 +203,8 @@ START_TEST(a_transaction_has_at_most_100000_tags)
 }
 END_TEST
 
+/* A *schedule* is a delayed event. A stream has at most one, so the last here replaces the first,
+ * and needs no further timer. */
 START_TEST(only_a_new_schedule_needs_a_free_timer)
 {
     run->config.timers_max = 2;
@@ -207,6 +219,7 @@ START_TEST(only_a_new_schedule_needs_a_free_timer)
 }
 END_TEST
 
+/* A valid prepare gets past the validation, and then fails on its guard or its deadline. */
 START_TEST(each_number_of_a_prepare_has_its_range)
 {
 #define AT(field) offsetof(struct msg_append_req, field)
@@ -239,6 +252,8 @@ START_TEST(each_number_of_a_prepare_has_its_range)
 }
 END_TEST
 
+/* ask_commit sends the transaction's commit event, whose stream and id must not clash with those
+ * that it has prepared under another key. */
 START_TEST(what_a_transaction_claims_twice_is_named)
 {
     CHECK_SAYS(run, ask_prepare(run, 1, SHARES({.key = 1}, {.key = 1}), PLAIN), ERR_INVALID,
@@ -292,6 +307,10 @@ START_TEST(a_repeat_has_all_events_of_one_transaction_in_their_order)
 }
 END_TEST
 
+/* An event may record a client's command, with a hash of the request. GUARD_COMMAND, with such a
+ * hash in `length`, holds if no other request has recorded the command of that id. An event that
+ * was copied from another store counts as another request's, and one without a command is
+ * ERR_EXISTS. */
 START_TEST(a_command_belongs_to_the_request_that_recorded_it)
 {
     const struct uuid own = event_of(1), copied = event_of(2), plain = event_of(3);
@@ -313,8 +332,9 @@ START_TEST(a_command_belongs_to_the_request_that_recorded_it)
 }
 END_TEST
 
-/* A *token* is the partition's watermark at a read. GUARD_INTACT holds if the stream has had no
- * erasure since then. The erasure here raises the watermark to 2, and the last append to 3. */
+/* A *token* is the partition's watermark (its number of events) at a read. GUARD_INTACT holds if
+ * the stream has had no erasure since then. The erasure here raises the watermark to 2, and the
+ * last append to 3. */
 START_TEST(a_token_holds_from_the_last_erasure_to_the_end_of_the_log)
 {
     CHECK_TAG(run, send_ids("1"), append_reply);
@@ -323,6 +343,7 @@ START_TEST(a_token_holds_from_the_last_erasure_to_the_end_of_the_log)
     for (uint64_t token = 0; token <= 4; token++)
         CHECK_FAILS(run, GUARD(.kind = GUARD_INTACT, .length = token),
                     token == 2 || token == 3 ? ERR_NOTFOUND : ERR_CHANGED);
+    /* Only the refusal of a guard with a label, which names it to the client, has a watermark. */
     ck_assert_uint_eq(answer(run, GUARD(.kind = GUARD_EMPTY, .label = 1)).u.fail_reply.watermark,
                       3);
     ck_assert_uint_eq(answer(run, GUARD(.kind = GUARD_EMPTY)).u.fail_reply.watermark, 0);
@@ -331,6 +352,8 @@ START_TEST(a_token_holds_from_the_last_erasure_to_the_end_of_the_log)
 }
 END_TEST
 
+/* EXPECT_EMPTY with `expect_version` 1 wants a stream that never had an event. A guard with `gone`
+ * expects one that had events, and has none left. */
 START_TEST(a_deleted_stream_is_empty_but_keeps_its_version)
 {
     CHECK_FAILS(run, send_one(EVENT(.expect = EXPECT_VERSION, .expect_version = UINT64_MAX)),
@@ -347,6 +370,8 @@ START_TEST(a_deleted_stream_is_empty_but_keeps_its_version)
 }
 END_TEST
 
+/* `$deletions` logs a partition's deletions, and has a key of its own. A copy of a store keeps the
+ * numbering by appending a placeholder, of the type of erased events, for each record. */
 START_TEST(a_client_writes_only_a_placeholder_to_the_stream_of_deletions)
 {
     const struct span stream = span_str(DELETIONS_STREAM), erased = span_str(ERASED_NAME);
@@ -368,7 +393,8 @@ static void count_warning(void *count, enum log_level level, const char *line)
         level == LOG_WARN && strstr(line, "schedule.cancelled stream=\"a\"") != NULL;
 }
 
-/* A queue is a stream with a group. The job is cancelled by its own transaction, or by the next. */
+/* A queue is a stream with a consumer group, and any later event of a stream cancels its schedule.
+ * The job is cancelled by its own transaction, or by the next. */
 START_TEST(the_log_warns_once_when_a_queue_loses_a_delayed_job)
 {
     static unsigned warnings;
@@ -416,6 +442,8 @@ START_TEST(each_of_many_streams_in_a_transaction_counts_its_own_versions)
 }
 END_TEST
 
+/* The request erases the versions 0 and 7, of which only the first exists. The reply has an outcome
+ * for each. */
 START_TEST(a_repeated_deletion_gets_its_first_results)
 {
     static const uint8_t versions[16] = {[8] = 7};

@@ -1,7 +1,12 @@
 /* Tests which links (connections from netd) get a bucket's committed events, and in which messages.
  * A link subscribes (`follow`) to one partition, or with FOLLOW_BUCKET to the whole bucket in the
  * order of positions. It then gets each event once and without a gap. A message ends once it has
- * SCAN_CHUNK_BYTES. */
+ * SCAN_CHUNK_BYTES.
+ *
+ * A bucket is one replicated log with several partitions, and netd serves the clients. A
+ * partition's events come in `tail` messages, by sequence number from the watermark of the
+ * follow_reply on. The whole bucket's come in `order_tail` messages, each covering the positions in
+ * the global order above `after` and up to `reached`. */
 #include "common/limits.h"
 #include "tests/unit/bucketd/bucket_run.h"
 #include "tests/unit/run.h"
@@ -91,6 +96,8 @@ START_TEST(a_link_gets_each_event_once_until_it_unsubscribes_or_is_lost)
     for (size_t i = 0; i < sizeof subjects / sizeof *subjects; i++) {
         for (uint32_t link = 2; link < LINKS; link++)
             follow(link, subjects[i]);
+        /* A second subscription adds nothing, and ending one that the link doesn't have takes
+         * nothing away, even for a partition that is 0 in its low 32 bits. */
         follow(2, subjects[i]);
         unfollow(2, 1);
         unfollow(2, 2);

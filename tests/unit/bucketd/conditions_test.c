@@ -6,7 +6,12 @@
  *
  * The test plays netd. WRITE(key, event, stream) is an event to append. hold() prepares a
  * transaction, which locks its keys until it is settled. `told` returns the reply so far, and the
- * CHECK macros first let the bucket finish its work. */
+ * CHECK macros first let the bucket finish its work.
+ *
+ * netd is the process that sends a bucket its requests, and a position is an event's place in the
+ * global order. A condition covers only the events of its partition key. The last argument of
+ * ask_settle is true for a commit, and false for an abort. TAG_waits says that a request is queued
+ * for a locked key. */
 #include "proto/filter.h"
 #include "tests/unit/bucketd/prepare_run.h"
 #include "tests/unit/run.h"
@@ -81,6 +86,8 @@ START_TEST(an_uncommitted_match_counts_and_is_told_when_it_is_committed)
         run, WRITE(1, 2, "a"), (struct msg_append_req){.conditions = buf_span(&conditions)});
     ck_assert_int_eq(told(run, second).tag, 0);
     CHECK_FAILS(run, second, ERR_CHANGED);
+    /* The refusal has the number of events that a read must see to find the match, and the index of
+     * the condition that has failed. */
     ck_assert_uint_eq(told(run, second).u.fail_reply.watermark, 1);
     ck_assert_uint_eq(told(run, second).u.fail_reply.condition, 1);
 }
@@ -96,6 +103,8 @@ START_TEST(a_repeat_gets_its_first_answer)
 }
 END_TEST
 
+/* The mistakes are: a position beyond the log's end, another key than the append's, a malformed
+ * list, conditions on a whole prepare instead of one of its keys, and a filter without a key. */
 START_TEST(mistakes_are_refused)
 {
     const uint64_t position = appended(run, ask_append(run, WRITE(1, 1, "a"), PLAIN)).position;
@@ -126,6 +135,7 @@ START_TEST(a_spent_budget_decides_nothing_but_a_named_match_does)
     ck_assert_uint_eq(told(run, far).u.fail_reply.watermark, 10);
     CHECK_FAILS(run, ask_append(run, share, UNLESS(1, "a", .match = 1)), ERR_CHANGED);
     CHECK_FAILS(run, ask_append(run, share, UNLESS(1, "a", .was_read = true)), ERR_CHANGED);
+    /* The stream is erased, so the named event is no longer a match. */
     ask_deletion(run, 1, "a", 12);
     CHECK_FAILS(run, ask_append(run, share, UNLESS(1, "a", .match = 1)), ERR_FAR);
     CHECK_TAG(run, ask_append(run, share, UNLESS(1, "a", .was_read = true)), append_reply);
@@ -181,6 +191,7 @@ START_TEST(a_prepared_condition_holds_its_key_across_a_restart)
 }
 END_TEST
 
+/* The locks protect what a condition has found, and an erasure couldn't remove the names in it. */
 START_TEST(a_prepared_condition_is_not_written_to_the_log)
 {
     for (uint32_t transaction = 1; transaction <= 2; transaction++) {

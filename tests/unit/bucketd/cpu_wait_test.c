@@ -45,6 +45,9 @@ START_TEST(a_shortage_ends_at_half_of_its_limits)
 }
 END_TEST
 
+/* schedstat has the nanoseconds run, the nanoseconds waited, and the number of runs: here a mean
+ * wait of 200 us. The file stays the same, so the second sample finds no wait. cpu_wait_turn
+ * returns whether `is_short` has changed. */
 START_TEST(a_sample_needs_many_turns_and_some_time)
 {
     struct cpu_wait wait = {.fd = memfd_create("schedstat", MFD_CLOEXEC)};

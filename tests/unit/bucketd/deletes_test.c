@@ -5,7 +5,17 @@
  * A trim moves a stream's first version: DELETION_KEEP, the default kind, keeps the newest `number`
  * events, and DELETION_BELOW those from that version on. An erasure also removes the content from
  * the disk. A *schedule* is a delayed event, which appends a *copy* of itself when it fires. An
- * event is *pending* while a consumer group has delivered it without an acknowledgement. */
+ * event is *pending* while a consumer group has delivered it without an acknowledgement.
+ *
+ * DELETION_EVENTS erases single versions, and DELETION_STREAM trims and erases all events, or with
+ * BOUNDED the first `number`, which must exist. LEADING erases all versions below `number`.
+ * DELETION_CONFIGURE sets a retention of `number` events and `max_age_s`, and needs a stream with
+ * events or with a group. A bound from DELETION_TIME_MIN on is taken for a timestamp by mistake.
+ *
+ * With DEQUEUES the stream then begins after its leading erased events, and the reply has an
+ * outcome for each id. DELETION_ACKED spares what a group or a schedule still needs. ACKNOWLEDGES
+ * takes only events that are pending in the named group, and acknowledges them. The group "$all"
+ * reads all streams, and "$ce-other" only a category that STREAM isn't in. */
 #include "bucketd/core/bucket_internal.h"
 #include "common/stream_name.h"
 #include "tests/unit/bucketd/deletion_run.h"
@@ -21,6 +31,7 @@ struct example {
     /* `e` is an event, `s` a schedule, and `c` the copy of the schedule before it. */
     const char *events;
     const char *erased; /* the versions that an earlier XDEL has erased */
+    /* Versions below `trimmed` were trimmed before, and `corrupt` names one with a flipped bit. */
     uint64_t trimmed;
     const char *corrupt;
     /* The key of a group that has read `read` events, and acknowledged those in `acked`. */
@@ -31,6 +42,9 @@ struct example {
     const char *ids; /* makes the request one of DELETION_EVENTS */
     struct rec_deletion_ask ask;
 
+    /* The expected results follow. `deleted` leaves out events that were trimmed or erased before,
+     * or only go along with another, and `pending` counts what the groups have pending
+     * afterwards. */
     enum err error;
     uint64_t deleted;
     const char *outcomes; /* `-` no event, `x` erased, `n` needed */
@@ -38,6 +52,8 @@ struct example {
     uint64_t pending;
 };
 
+/* A record lists the erased versions, the stream's new first version, and the version below which
+ * all content is erased. */
 #define ERASED(list)  "\"erased\":[" list "]}]}"
 #define FIRST(number) "\"first\":" #number "}]}"
 #define BELOW(number) "\"first\":" #number ",\"erased_below\":" #number "}]}"
@@ -262,7 +278,8 @@ static void check_example(struct bucket_run *run, const struct example *example)
     ck_assert_uint_eq(run->bucket->ledger.committed.pending, example->pending);
     if (example->record == NULL)
         return;
-    /* The deletion's entry is the last: no other was needed for the acknowledgements. */
+    /* The deletion's entry is the last: no other was needed for the acknowledgements, and
+     * `acknowledging` then has its id. */
     ck_assert_uint_eq(reply.u.append_reply.entry, stats_of(run).commit_idx);
     ck_assert(!uuid_is_nil(&run->bucket->consumers.acknowledging));
     check_record(run, stats_of(run).commit_idx, example->record);
@@ -339,6 +356,7 @@ START_TEST(a_deletion_leaves_the_acknowledgements_that_do_not_fit_to_later_entri
 }
 END_TEST
 
+/* A *lost* ledger means that corruption hides the groups' state. */
 START_TEST(acked_deletes_nothing_while_the_groups_are_lost)
 {
     struct bucket_run *run = open_example(&(struct example){"ee", .group = STREAM});
@@ -351,6 +369,7 @@ START_TEST(acked_deletes_nothing_while_the_groups_are_lost)
 }
 END_TEST
 
+/* A start loads `timers_per_turn` schedules at a time, and keeps the rest in a backlog. */
 START_TEST(acked_keeps_a_schedule_that_is_not_loaded_yet)
 {
     const struct example example = {"es", .ask.flags = DELETION_ACKED, .deleted = 1,
@@ -389,6 +408,8 @@ static struct msg append_trimming(struct bucket_run *run, struct rec_deletion_as
     return store(run, bucket_run_key(0), run->appended++, event, &wanted);
 }
 
+/* `approximate` is XADD's `~`, with which the event is appended even if the trim is refused.
+ * check_stream takes a stream's first version, and an `e` for each event. */
 START_TEST(a_minid_that_is_a_time_is_refused_or_ignored_with_one_warning)
 {
     struct bucket_run *run = open_with_groups();
@@ -493,6 +514,9 @@ static uint64_t last_erasure(const struct bucket_run *run, const char *stream)
     return last_erasures_find(&run->bucket->deletions.last, 0, span_str(stream));
 }
 
+/* The guard INTACT asks whether a stream or a partition key has lost content since a read. The
+ * answer is the partition's number of events just after its last erasure. open_filled stores 30,
+ * and each deletion adds its record. A restart forgets the names and the kinds of deletions. */
 START_TEST(after_a_start_any_stream_may_have_been_erased_up_to_the_last_deletion)
 {
     struct bucket_run *run = open_filled();

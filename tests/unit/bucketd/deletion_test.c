@@ -5,8 +5,14 @@
  *
  * open_filled stores 30 events with the ids 0 to 29, in the streams a, b and c by turns. is_on_disk
  * searches the segments for an id's payload. check_stream takes a stream's first version, and an
- * `e` for each event, or an `x` if it is erased. delete_in returns how many events it has
- * deleted. */
+ * `e` for each event, or an `x` if it is erased. delete_in returns how many events it has deleted.
+ *
+ * The last argument of delete_in is the version to erase, the number of events to keep, or the new
+ * first version. Each deletion is logged in the stream `$deletions`. let_pass runs the bucket in
+ * virtual time. A round is due half of WITHIN_NS (one second) after a deletion, and records its
+ * progress in the file segments/erased. A segment is worth rewriting once half of its bytes, or of
+ * its clients' events, are trimmed. open_run takes retention rules: PATTERN=EVENTS or
+ * PATTERN=DAYSd; with any, a day takes the place of WITHIN_NS. */
 #include "bucketd/core/bucket_internal.h"
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
@@ -32,6 +38,7 @@ START_TEST(erased_content_is_hidden_at_once_and_gone_in_time)
             restart(run);
     }
     ck_assert_uint_eq(stats_of(run).erasures_waiting, 0);
+    /* A retry of an erased event's append must not bring its content back. */
     append_as(run, "a", 3);
     ck_assert(!is_on_disk(run, 3));
     append(run, "b");
@@ -40,6 +47,7 @@ START_TEST(erased_content_is_hidden_at_once_and_gone_in_time)
 }
 END_TEST
 
+/* The wait counts from the deletion's timestamp, so one that is 600 ms old is due at once. */
 START_TEST(an_old_erasure_does_not_wait_again)
 {
     for (uint64_t age_ms = 0; age_ms <= 600; age_ms += 600) {
@@ -105,6 +113,8 @@ START_TEST(a_stream_keeps_its_first_version)
 }
 END_TEST
 
+/* Without segments/erased, a start takes the erasure for waiting again. The round must then find
+ * nothing to rewrite. */
 START_TEST(no_file_is_written_anew_twice)
 {
     struct bucket_run *run = open_filled();
@@ -225,7 +235,9 @@ START_TEST(a_round_finds_the_trims_that_nobody_remembers)
 END_TEST
 
 /* One of a segment's events is trimmed, which alone is no reason to compact it. Another one was
- * erased before, so that the footer counts as many empty events as are trimmed. */
+ * erased before, so that the footer counts as many empty events as are trimmed. A round with
+ * erasures must still remove it if it has tags, since an erasure by tag can't find a trimmed
+ * event. */
 START_TEST(an_erasure_takes_trimmed_events_with_tags_along)
 {
     const bool is_tagged = _i > 0;
@@ -284,6 +296,8 @@ START_TEST(trimmed_events_with_tags_are_compacted_once)
 }
 END_TEST
 
+/* Compaction writes its new files in repair/. Beyond `erasures_max` waiting erasures, further ones
+ * are refused, but trims aren't. */
 START_TEST(erasures_wait_while_the_disk_is_full_and_have_a_bound)
 {
     struct bucket_run *run = open_filled();
@@ -306,6 +320,8 @@ START_TEST(erasures_wait_while_the_disk_is_full_and_have_a_bound)
 }
 END_TEST
 
+/* The seed chooses what survives of the unsynced writes: nothing, all, or a random part.
+ * `erasing_ms` is 0 if the replica reports that no erasure waits. */
 START_TEST(a_power_cut_at_each_operation_of_a_round)
 {
     bool finished = false;
@@ -348,8 +364,8 @@ START_TEST(a_rule_keeps_the_newest_events)
 }
 END_TEST
 
-/* The test appends an event every hour. Its timestamp is of 1970, which doesn't count for its
- * age. */
+/* The test appends an event every hour. Its timestamp is of 1970, which doesn't count for its age.
+ * An event lives for 48 hours, and at most about 1.25 times that. */
 START_TEST(events_live_as_long_as_their_rule_says)
 {
     struct bucket_run *run = open_run("session-*=2d");

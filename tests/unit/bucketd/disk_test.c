@@ -1,7 +1,10 @@
 /* Tests the durable writes of the real disk layer, on real files. Whether a write is direct
  * (O_DIRECT) or goes through the page cache, every reader sees its bytes once it has returned.
  * Meanwhile other threads read the same file, and preallocate zeros at its end. `model` has the
- * expected content. */
+ * expected content.
+ *
+ * pwrite_sync is the durable write. Its last argument says where the preallocated zeros end. It can
+ * be direct only if the write is small, and the zeros fill up its last block. */
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -259,6 +262,8 @@ START_TEST(only_whole_blocks_of_zeros_are_written_past_the_page_cache)
     struct direct direct = {0};
     int fd = mkstemp(path);
     ck_assert(fd >= 0 && unlink(path) == 0 && ftruncate(fd, FILE_BYTES) == 0);
+    /* The arguments are the offset, the length and the end of the zeros. The block ends at 8192,
+     * and 1 MiB is too large. `refused` means that the file system has no O_DIRECT. */
     ck_assert(!direct_begin(&direct, fd, 5000, 300, 8191));
     ck_assert(!direct_begin(&direct, fd, 5000, 1u << 20, FILE_BYTES));
     if (direct_begin(&direct, fd, 5000, 300, 8192)) {

@@ -1,7 +1,13 @@
 /* Tests how far back a bucket searches for an append's event ids, to recognise a retry. If netd
  * drew the ids, the request names a position (`drawn_after`) that was committed before its first
  * copy was sent, and only later segments are searched. Ids that a client gave are searched for in
- * the whole log. Each test starts with 60 events in at least 15 segments. */
+ * the whole log. Each test starts with 60 events in at least 15 segments.
+ *
+ * A bucket is one log, in files called segments, and netd is the process that sends it appends. A
+ * position is an event's place in the global order. Each segment begins with a checkpoint, whose
+ * `reached` is the last position before it; the search finds its first segment by that.
+ * APPEND_RETRY marks a resent request, and APPEND_LOOKS_UP one that only asks whether it is
+ * stored. */
 #include <stdio.h>
 
 #include "bucketd/core/log/format.h"
@@ -92,6 +98,7 @@ static void corrupt_checkpoints(unsigned copies)
     }
 }
 
+/* Case 0 runs without a restart. The cases 1 to 3 restart, and corrupt none, one or both copies. */
 START_TEST(a_copy_is_found_from_the_last_position_before_it)
 {
     if (_i > 0) {

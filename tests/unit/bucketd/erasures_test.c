@@ -2,7 +2,10 @@
  * number of single versions, and at most one range, which widens to cover all that is added to it.
  * Members are labelled with a *round* (a pass of compaction), so that the older ones can be
  * dropped. `touched` is such a set of streams with new deletions, which gives up when it grows too
- * large. */
+ * large.
+ *
+ * A member is named by its partition (1 here), stream and version. A range is {from, below}, and
+ * erasures_drop_below shrinks only the range, not the single versions. */
 #include "bucketd/core/deletion/deletions.h"
 #include "tests/unit/run.h"
 
@@ -76,7 +79,8 @@ START_TEST(too_many_touched_streams_are_forgotten_for_good)
 }
 END_TEST
 
-/* The fullness is a percentage of erasures_max. */
+/* The fullness is a percentage of erasures_max. It counts the waiting erasures, or their bytes in
+ * units of a usual erasure if that gives more. */
 START_TEST(a_long_name_takes_the_room_of_several_erasures)
 {
     struct deletions deletions = {.erasures_max = 10};

@@ -1,7 +1,13 @@
 /* Tests retention policies by age while the wall clock is wrong, in virtual time: no event is
  * trimmed before it is as old as its policy says, and each is trimmed in the end, at about 1.25
  * times that age. The policy keeps the stream "s" for four days. All tests run twice: on a log
- * without positions, and on one whose positions come from the wall clock. */
+ * without positions, and on one whose positions come from the wall clock.
+ *
+ * Ages are measured on the monotonic clock, which let_pass advances. The wall clock is `clock_ms`
+ * plus that time, so setting `clock_ms` to RIGHT corrects it. A position is an event's place in the
+ * global order, which netd, the process that receives the append, proposes from its clock.
+ * read_stream's `from` is the first version that is left, and check_stream also takes an `e` for
+ * each event. 946684800000 is the year 2000. */
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
 
@@ -82,6 +88,7 @@ START_TEST(a_right_clock_trims_in_time)
 }
 END_TEST
 
+/* A restart loses the time since the ages were last written to the log, hence the wider bound. */
 START_TEST(a_node_that_restarts_often_trims_too)
 {
     struct bucket_run *run = open_aging();
@@ -156,7 +163,8 @@ START_TEST(small_steps_back_change_nothing)
 }
 END_TEST
 
-/* A netd whose clock is three days behind has proposed the position. */
+/* A netd whose clock is three days behind has proposed the position. With `listed`, the single
+ * replica runs Raft as a cluster's member does. */
 START_TEST(an_old_position_makes_no_event_older)
 {
     struct bucket_run *run = open_aging();

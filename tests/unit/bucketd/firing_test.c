@@ -4,7 +4,12 @@
  * "e" before it fires, and "ee" afterwards. A stream's MAXAGE takes a timer too.
  *
  * The last tests cover the snapshots of the timers (the file `groups` of a sealed segment), and
- * appends and log truncations (`cut`) that arrive while a snapshot is still being loaded. */
+ * appends and log truncations (`cut`) that arrive while a snapshot is still being loaded.
+ *
+ * let_pass advances both clocks, and a change of `clock_ms` moves only the wall clock, by which
+ * schedules are due. check_stream also takes the stream's first version. Segments have 16 KiB, and
+ * `append` stores 600 bytes, so 20 fillers seal one. `timers_per_turn` limits how many timers a
+ * start loads at once, and `no_room_in` makes new files under a path fail as on a full disk. */
 #include "bucketd/core/bucket_internal.h"
 #include "common/xxhash_inline.h"
 #include "tests/sim/prng.h"
@@ -68,6 +73,8 @@ START_TEST(it_fires_at_its_time_also_after_a_restart)
 }
 END_TEST
 
+/* A schedule that replaces its stream's earlier one needs no further timer, and an append that
+ * cancels one frees its timer. */
 START_TEST(the_limit_refuses_only_further_timers)
 {
     struct bucket_run *run = open_run("");
@@ -149,7 +156,9 @@ START_TEST(a_schedule_that_a_wrong_clock_has_put_off_fires_at_its_time)
 }
 END_TEST
 
-/* A start reads the events of `$deletions` that the file `erased` doesn't cover. */
+/* A start reads the events of `$deletions`, the log of deletions and retention changes, that the
+ * file `erased` doesn't cover. So a checkpoint advances that file after 8192 events. It reports no
+ * entry as erased (`idx`), and the real compaction stays due. */
 START_TEST(trims_are_checkpointed_long_before_a_compaction)
 {
     struct bucket_run *run = open_run("other=1d");
@@ -211,7 +220,9 @@ static void corrupt_newest_snapshots(struct bucket_run *run, unsigned count)
     }
 }
 
-/* A snapshot of 300 schedules is over half as large as a segment. */
+/* A snapshot of 300 schedules is over half as large as a segment. A large snapshot becomes needless
+ * with the second one after it, so few stay. Without an intact one, a start replays the whole
+ * log. */
 START_TEST(old_snapshots_go_and_corrupt_ones_are_replaced)
 {
     struct bucket_run *run = open_run("");
@@ -228,6 +239,7 @@ START_TEST(old_snapshots_go_and_corrupt_ones_are_replaced)
 }
 END_TEST
 
+/* A large snapshot is due once the log has grown by twice its size, or by 16 segments. */
 START_TEST(a_large_snapshot_waits_until_the_log_has_outgrown_it)
 {
     struct bucket_run *run = open_run("");
@@ -260,6 +272,8 @@ static void load_all_streams(struct timer_table *table)
     buf_release(&bytes);
 }
 
+/* Beyond `defers_from` schedules, the table queues changes in a backlog, which timer_table_catch_up
+ * applies. In the end, a stream has its schedule exactly if no append to it is left in `log`. */
 START_TEST(appends_and_cuts_count_while_the_table_is_loading)
 {
     struct prng prng = {.state = (uint64_t)_i};

@@ -1,7 +1,11 @@
 /* Tests a bucket on a disk that has no space even to overwrite existing bytes, as on a
  * copy-on-write file system. The append that meets the full disk gets no reply until there is
  * space, and later ones are refused with ERR_FULL. Reads go on, also after a restart, and appends
- * resume when there is space. */
+ * resume when there is space.
+ *
+ * `no_room` makes each write store half of its bytes, and fail. bucket_run_append asserts that an
+ * event of so many bytes is stored, and bucket_run_scan counts a stream's events. The tag 0 means
+ * no reply, and `fatal` that the bucket has asked its process to exit. */
 #include <stdlib.h>
 
 #include "tests/unit/bucketd/bucket_run.h"

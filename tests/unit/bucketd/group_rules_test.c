@@ -6,7 +6,11 @@
  *
  * A rule only makes a decision, which carry_out then applies. A *place* is an event's partition and
  * number, and a *part* is a group's state in one partition. The last tests cover the prefix that
- * reads skip, the limit of pending events, and delays after a change of the leader. */
+ * reads skip, the limit of pending events, and delays after a change of the leader.
+ *
+ * A read delivers an event only if each earlier one with its tag is acknowledged, or comes in the
+ * same reply. The events of one reply share a `token` and a lease. `known` has the events that the
+ * rules may look at, and its `ends` say how many are committed in each partition. */
 #include "bucketd/core/groups/rules.h"
 #include "common/limits.h"
 #include "tests/sim/prng.h"
@@ -177,6 +181,8 @@ static void read_and_compare(struct world *world, const char *consumer)
     buf_release(&expected);
 }
 
+/* Returns whether each event is linked to its predecessor with the same tag, and is marked as
+ * stalled exactly if an earlier one is parked or was never delivered. */
 static bool is_consistent(const struct world *world, const struct part *part)
 {
     const struct pending *last[TAGS + 1] = {0};
@@ -195,6 +201,8 @@ static bool is_consistent(const struct world *world, const struct part *part)
     return right;
 }
 
+/* Makes one random request: it moves the group back to the start, drops a consumer, gives events
+ * back (XNACK), claims, acknowledges or reads. Chances are in millionths. */
 static void act(struct world *world)
 {
     static const char *const consumers[] = {"ann", "bob", GROUP_PARKED};
@@ -255,6 +263,8 @@ static void fill(struct world *world, const struct group *group, uint64_t count)
     buf_release(&changes.bytes);
 }
 
+/* `quiet.below` ends the prefix of pending events that a read may skip. The change frees one of the
+ * parked events, so the prefix must end there. */
 START_TEST(a_read_begins_behind_what_the_last_one_has_passed)
 {
     struct world *world = world_new(1);
@@ -269,6 +279,8 @@ START_TEST(a_read_begins_behind_what_the_last_one_has_passed)
 }
 END_TEST
 
+/* Once a bucket has GROUP_PENDING_MAX pending events, each group may still have GROUP_RESERVE_EACH,
+ * up to GROUP_RESERVE_MAX in all. So a hung group can't stop the others at once. */
 START_TEST(a_full_bucket_has_a_reserve_and_then_says_that_it_has_none)
 {
     struct world *world = world_new(1);
@@ -308,6 +320,9 @@ static uint64_t wait_ms_after(const struct world *world, uint64_t clock_ms)
     return wait_ms;
 }
 
+/* A delay is logged with its end by the wall clock, rounded up by a millisecond, and with its
+ * length. A new leader waits until that end, but at most for the length, or for GROUP_WAIT_MS_MAX
+ * if none is known. */
 START_TEST(a_new_leader_lets_no_delay_outlast_its_length)
 {
     struct world *world = world_new(1);

@@ -5,7 +5,12 @@
  * want(mask) sets the target placement. A *newcomer* is a learner, which the leader fills (`feeds`)
  * before it may vote. A node is *listed* if it starts with a membership list. To *found* a log is
  * to bootstrap it, and its *birth* is its bootstrap id. A *tick* is a heartbeat, which carries the
- * leader's verdict on the receiver. A replica is *released* when it may delete its files. */
+ * leader's verdict on the receiver. A replica is *released* when it may delete its files.
+ *
+ * A bucket is one Raft group; `group` here is all of its replicas. group_run takes a duration and a
+ * step, and `one_way_ns` is the network's delay, so 60 s cuts all links. group_append takes the
+ * node, an event's number and its size. In `want_with`, `waits` says that it isn't this bucket's
+ * turn to fill learners, and `bytes_per_s` limits all its learners together. */
 #include "bucketd/core/bucket_internal.h"
 #include "bucketd/core/log/internal.h"
 #include "bucketd/core/raft/internal.h"
@@ -82,6 +87,8 @@ static void fill(struct group_world *group, uint64_t mib)
     ck_assert_uint_eq(group->answered, 4 * mib);
 }
 
+/* A sole voter takes two newcomers together, because with two voters the failure of either would
+ * stop the bucket. One newcomer is filled, but gets no vote. */
 START_TEST(a_single_node_leads_at_once_and_takes_two_together)
 {
     struct group_world *group = group_new_of(1, MS);
@@ -105,6 +112,8 @@ START_TEST(a_single_node_leads_at_once_and_takes_two_together)
 }
 END_TEST
 
+/* A backup point says up to where the log can be copied. Its `by_ns` is the time up to which all
+ * commits are in it, or 0 once the only voter has been silent for long. */
 START_TEST(the_second_of_two_nodes_offers_a_backup_of_unknown_age)
 {
     struct group_world *group = group_new_of(1, MS);
@@ -157,7 +166,8 @@ START_TEST(a_newcomer_begins_without_entries)
 }
 END_TEST
 
-/* 16 of the 48 MiB are in the leader's memory, and count as the others do. */
+/* 16 of the 48 MiB are in the leader's memory, and count as the others do. `_i` is the number of
+ * newcomers, and each takes 3 s at 16 MiB/s. */
 START_TEST(newcomers_share_the_speed_limit)
 {
     struct group_world *group = group_new(MS);
@@ -203,6 +213,7 @@ START_TEST(a_log_that_is_all_in_memory_is_sent_at_the_speed_limit)
 }
 END_TEST
 
+/* A bucket has at most seven voters, so one must go before the eighth node can vote. */
 START_TEST(of_the_most_voters_one_goes_first)
 {
     struct group_world *group = group_new(MS);
@@ -227,7 +238,8 @@ START_TEST(three_voters_never_become_fewer)
 }
 END_TEST
 
-/* If the leader were the only voter, it would acknowledge appends that are on one disk. */
+/* If the leader were the only voter, it would acknowledge appends that are on one disk. Setting
+ * `gives_up` makes a replica ask to be removed. */
 START_TEST(the_second_of_two_voters_stays_until_a_third_votes)
 {
     struct group_world *group = group_new(MS);
@@ -264,6 +276,8 @@ static void judge(struct group_world *group, uint32_t node, uint64_t term, enum 
     group_run(group, 10 * MS, MS);
 }
 
+/* A replica leaves in two steps: JUDGED_UNWANTED makes it ask to leave, if its own placement
+ * agrees, and JUDGED_DISMISSED then releases it. A verdict of an earlier term is void. */
 START_TEST(a_copy_goes_only_on_current_word_and_with_its_own)
 {
     struct group_world *group = group_new(MS);
@@ -309,6 +323,8 @@ START_TEST(a_copy_that_still_leads_answers_what_waits_and_goes)
 }
 END_TEST
 
+/* A *guest* is a peer that neither votes nor is wanted. Guests fill the table of peers, give way to
+ * wanted nodes, and are forgotten after four election timeouts of silence. */
 START_TEST(guests_take_no_place_that_is_needed)
 {
     struct group_world *group = group_new(MS);
@@ -351,6 +367,7 @@ static void lose_first_holders(struct group_world *group)
     }
 }
 
+/* A placement shows that the bucket isn't new, so empty disks elect no leader. */
 START_TEST(who_has_heard_of_a_list_never_founds)
 {
     struct group_world *group = group_new(MS);
@@ -363,8 +380,10 @@ START_TEST(who_has_heard_of_a_list_never_founds)
 END_TEST
 
 /* The bucket moves to the nodes 3 to 5. While those are down, the nodes 0 to 2 lose their disks and
- * bootstrap a new log. In case 1 that log gets replicas on further nodes too, before the two
- * meet. */
+ * bootstrap a new log. In case 1 that log gets replicas on further nodes too, before the two meet.
+ * A log has *grown* once it has such replicas. One that hasn't stops beside one that has
+ * (RIVAL_ANEW), and two that have both go on (RIVAL_EQUAL). Neither is deleted, since both may have
+ * acknowledged events. `leader` is a node's number + 1. */
 START_TEST(no_log_gives_way_to_one_of_another_birth)
 {
     struct group_world *group = group_new(MS);

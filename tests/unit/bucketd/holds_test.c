@@ -5,7 +5,13 @@
  *
  * The main test takes random steps, and after each compares the set with a model of the log, both
  * for all entries and for the committed ones. Other tests cover corruption, the encoding, and the
- * file `holds`, which lists the prepares that were open at a sealed segment's end. */
+ * file `holds`, which lists the prepares that were open at a sealed segment's end.
+ *
+ * A prepare is the log entry of a two-phase commit's first phase, and a settlement the entry that
+ * commits or aborts it. HOLDS_NEWEST is the view by all entries, and HOLDS_COMMITTED that by the
+ * committed ones. The holds_of_ functions search the first; holds_part_of_ and holds_oldest_part
+ * return the index of a committed prepare with events, or 0. wal_leave seals the newest segment. A
+ * replica is `lost` while corruption hides which keys are locked. */
 #include <stdio.h>
 
 #include "bucketd/core/holds/snapshot.h"
@@ -285,7 +291,8 @@ static uint8_t *content_in(struct replica *replica, uint64_t segment, uint32_t n
     return memmem(file->ptr, file->len, content.ptr, content.len);
 }
 
-/* Compacts a segment, as a pass with erasures does. Returns whether the file was replaced. */
+/* Compacts a segment, as a pass with erasures does. Such a pass takes the content out of all
+ * prepares but those in `kept`, the open ones. Returns whether the file was replaced. */
 static bool compact(struct replica *replica, uint64_t segment)
 {
     struct kept_prepare list[ENTRIES_MAX];
@@ -356,6 +363,7 @@ static void check(struct replica *replica)
         oldest = committed != 0 ? min_u64(oldest, committed) : oldest;
     }
     uint64_t bytes = 0;
+    /* `room` is the space that the log reserves for the open prepares' settlements. */
     uint64_t room = 0;
     for (struct hold *hold = NULL; (hold = holds_next(holds, HOLDS_NEWEST, hold)) != NULL;) {
         bytes += hold->prepare.keys.len + hold->prepare.acks.len;
@@ -501,6 +509,8 @@ END_TEST
 
 /* --- the bytes --- */
 
+/* An event of a transaction over several keys stores the number of events under all keys. It keeps
+ * that and its position when compaction *empties* it, which removes its content. */
 START_TEST(a_part_tells_the_events_of_all_parts)
 {
     uint8_t bytes[2][2 * EVENT_BYTES_BOUND];
@@ -520,6 +530,8 @@ START_TEST(a_part_tells_the_events_of_all_parts)
 }
 END_TEST
 
+/* An emptied prepare has lost its keys. It stores its term, here 200, and the log's hash chain,
+ * here 77, which can no longer be computed from its bytes. */
 START_TEST(an_emptied_prepare_keeps_its_head_and_chain)
 {
     const struct prepare whole = {.transaction_id = id_of('t', 1),

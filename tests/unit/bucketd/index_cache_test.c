@@ -1,7 +1,12 @@
 /* Tests the cache of index pages, and what lookups cost when the indexes don't fit into it or the
  * disk is cold. The first tests show that the eviction policy withstands circular walks and scans.
  * The others run a bucket on a disk in memory, and count the opened files, the bytes read, and the
- * background read jobs. */
+ * background read jobs.
+ *
+ * A bucket is one log, in files called segments, each with its own index files. The cache picks a
+ * page at random, and evicts it unless it was used since it was last picked. Eviction by age would
+ * give a circular walk over too many pages no hit at all. `cold` empties the kernel's page cache,
+ * and `blocking` counts the reads that would then have stalled the bucket's thread. */
 #include <stdio.h>
 
 #include "bucketd/core/bucket_internal.h"
@@ -100,6 +105,8 @@ static void look_up_unknown_id(void)
                      ERR_NOTFOUND);
 }
 
+/* A file's header and its table of page CRCs stay in memory. So a later lookup reads only whole
+ * pages, and fewer than one for each segment, though the cache is too small for all. */
 START_TEST(a_lookup_opens_one_file_of_each_segment_and_keeps_its_head)
 {
     (void)fill_and_restart(SEGMENTS, 16U << 10, SEGMENTS * PAGE_BYTES * 3 / 4);
@@ -125,7 +132,8 @@ START_TEST(a_closed_file_that_the_kernel_has_cached_needs_no_job)
 }
 END_TEST
 
-/* These streams have their entries in different pages of one index. */
+/* These streams have their entries in different pages of one index. The 19 appends must share their
+ * reads, and still be stored in their order. */
 START_TEST(queued_appends_wait_for_the_disk_together)
 {
     const unsigned streams = fill_and_restart(1, 1U << 20, 1U << 30);

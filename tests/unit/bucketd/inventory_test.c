@@ -1,6 +1,12 @@
 /* Tests that a bucket's start opens only the newest segments. The older ones are checked in the
  * background while it serves, which is the *inventory*: it rebuilds missing indexes and finds
- * missing segments (`holed`). Requests that come earlier must still get right answers. */
+ * missing segments (`holed`). Requests that come earlier must still get right answers.
+ *
+ * A bucket is one log, and each of its segments has data.evts and the indexes index.eidx (ids),
+ * partition.pidx and stream.sidx. A *summary* covers the indexes of 32 segments. `unchecked` counts
+ * the segments that await the inventory, which bucket_run_settle completes. The replica reports
+ * `holed` as soon as a segment's data is missing, whereas `segments.holed` says that an index can't
+ * be rebuilt either. */
 #include <stdio.h>
 
 #include "bucketd/core/bucket_internal.h"
@@ -155,7 +161,8 @@ START_TEST(without_any_index_the_start_builds_them_all)
 END_TEST
 
 /* A compaction has written its files as *.purged, and crashed after it had decided to swap them in.
- * The old files are gone. */
+ * The old files are gone. The next start has nothing left to recover, and so opens as many files as
+ * usual. */
 START_TEST(a_start_completes_the_exchange_of_an_old_segment)
 {
     static const char *const names[] = {"data.evts", "index.eidx", "partition.pidx", "stream.sidx"};
@@ -194,6 +201,9 @@ static void begin_another_family(uint64_t segment)
     disk->ops->close(disk, file);
 }
 
+/* A sorted run is a copy of sealed segments, ordered by stream. The read comes before the inventory
+ * has found the run outdated, and must go to the segment's data. Afterwards the run is gone, or
+ * marked to be dropped (`void_from`). */
 START_TEST(an_outdated_run_serves_no_read)
 {
     run->config.run_content = RUN_CONTENT_EVENTS;

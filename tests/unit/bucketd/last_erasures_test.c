@@ -1,6 +1,11 @@
 /* Tests the table behind the guard INTACT, which tells at which watermark a stream last lost
  * content. The tests add more erasures than it keeps by name. It then knows only a bound for each
- * partition, so its answer may be too late but never too early, and its memory is given back. */
+ * partition, so its answer may be too late but never too early, and its memory is given back.
+ *
+ * The guard lets an append demand that nothing was erased since the client's read. A watermark is a
+ * partition's number of events, so an answer that is too late only refuses an append needlessly.
+ * Erasure i happens at watermark i, in partition 3. The newest 5,000 at least must still be known
+ * by name. */
 #include "bucketd/core/deletion/last_erasures.h"
 
 #include <malloc.h>

@@ -2,7 +2,13 @@
  * and in virtual time. Runs are copies of sealed segments, merged as in an LSM tree. Here a run is
  * only a *width*, the number of segments that it covers, and merging a segment means being charged
  * for its bytes. The *backlog* is the number of sealed segments that no run covers yet. It must
- * stay bounded, while merges read only a small multiple of what is appended. */
+ * stay bounded, while merges read only a small multiple of what is appended.
+ *
+ * A bucket is one log, in files called segments. A merge writes files in the order of the streams'
+ * hashes, so `hash_end` tells its progress, and it is charged piece by piece. Its rate starts at
+ * the bucket's even share of the node's budget, and doubles for each segment of backlog above
+ * MERGE_BACKLOG_USUAL (3), up to the granted share. While clients append, both shares count only to
+ * a quarter, unless the appends need more. */
 #include "bucketd/core/merges/pace.h"
 #include "bucketd/core/runs/policy.h"
 #include "tests/unit/run.h"
@@ -138,7 +144,8 @@ START_TEST(the_backlog_levels_off_also_through_a_merge_of_the_largest_run)
 }
 END_TEST
 
-/* Without tiers, merges would read each byte more than eight times. */
+/* Each wide run should be three times as wide as the next, whereas narrow ones wait until four can
+ * be merged (*tiers*). Without tiers, merges would read each byte more than eight times. */
 START_TEST(narrow_runs_are_merged_in_tiers_and_wide_ones_stay_few)
 {
     struct store store;
@@ -168,6 +175,7 @@ START_TEST(one_busy_bucket_keeps_up_with_the_whole_limit)
 }
 END_TEST
 
+/* The limit is twice the rate of the appends, so the backlog grows, but wide merges must end. */
 START_TEST(large_merges_end_though_appends_outpace_the_limit)
 {
     struct store store;
@@ -200,6 +208,8 @@ START_TEST(an_old_backlog_costs_a_light_load_a_quarter_of_the_budget)
 }
 END_TEST
 
+/* The classes are, by priority, the lookup tables of ids, those of tags (terms), and the runs. A
+ * piece delays its own class and the later ones, here by a second for each MiB. */
 START_TEST(each_class_gets_what_the_earlier_ones_leave)
 {
     struct merge_pace pace;
@@ -213,6 +223,8 @@ START_TEST(each_class_gets_what_the_earlier_ones_leave)
 }
 END_TEST
 
+/* merge_pace_turn returns when it wants to be called again: here, when the bucket no longer counts
+ * as merging. */
 START_TEST(a_bucket_gives_its_share_back_when_it_stops_merging)
 {
     struct merge_pace pace;
@@ -227,6 +239,9 @@ START_TEST(a_bucket_gives_its_share_back_when_it_stops_merging)
 }
 END_TEST
 
+/* A class is reported as behind once it has left 20 segments uncovered for 5 s, and until fewer
+ * than 10 are. `overdue`, a large merge's delay, doesn't count. MERGE_CLASSES means that none is
+ * behind. */
 START_TEST(a_large_backlog_is_told_when_it_lasts_and_until_it_has_halved)
 {
     const enum merge_class which = (enum merge_class)_i;

@@ -1,7 +1,12 @@
 /* Tests a sealed segment's *names file*, and the scans that use it. An event's name is its type.
  * For each name, the file tells in which *stretches* (ranges of the segment's bytes) it occurs, so
  * that a filtered scan skips the rest. A missing or corrupt file is noticed and rebuilt, and never
- * hides an event. Scans reply in chunks, and yield to appends while they find nothing. */
+ * hides an event. Scans reply in chunks, and yield to appends while they find nothing.
+ *
+ * A segment is one file of a bucket's log, of 16 KiB by default. `struct stretches` has a bit for
+ * each stretch in `set`, and their length in `bytes`, where 0 means that the name may be anywhere.
+ * A `position` is an offset in the segment. `data_reads` counts the reads of the segments' data
+ * files. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -153,6 +158,7 @@ START_TEST(a_dump_shows_counts_bytes_and_times)
 }
 END_TEST
 
+/* Beyond NAMES_MAX names in a segment, the file lists none, and any name may occur. */
 START_TEST(with_too_many_names_nothing_is_known)
 {
     struct bucket_run *run = bucket_run_new();
@@ -364,7 +370,9 @@ START_TEST(damage_to_events_with_the_name_is_told)
 }
 END_TEST
 
-/* Each skipped segment counts against a chunk's budget, because other requests wait meanwhile. */
+/* Each skipped segment counts against a chunk's budget, because other requests wait meanwhile. The
+ * budget is FILTER_COST_MAX for each byte that the chunk may hold, and a skip costs
+ * FILTER_COST_PASS, so these segments just exceed one chunk. */
 START_TEST(a_search_through_many_segments_ends_its_chunks)
 {
     static const char *const rare[] = {"Cancelled"};
@@ -414,6 +422,9 @@ static uint64_t answered(struct bucket_run *run)
     return 0;
 }
 
+/* For 100 ms after a scan has noticed new events, a chunk without a match ends at a quarter of its
+ * budget, and rests for at least 2 ms before its reply. The rest ends early once a 16th as many
+ * events have arrived as it has passed. */
 START_TEST(a_scan_that_finds_nothing_rests_while_events_arrive)
 {
     struct bucket_run *run = bucket_run_new();

@@ -4,7 +4,13 @@
  *
  * *Stamped* events store a position. Older events have none, and theirs is computed from the
  * partition and the sequence. Those become visible only once the log has a position or a *close*: a
- * promise to store no further event up to a position. */
+ * promise to store no further event up to a position.
+ *
+ * A bucket is one log with several partitions. A stored position is about a time in nanoseconds,
+ * from POSITION_FLOOR on; computed ones lie below POSITION_OLD_END. With one bucket, an event gets
+ * the `proposal` of its append as its position. A reply's `watermark` is the last committed
+ * position. On a `cold` disk, `jobs` counts background reads, and `blocking` those that would have
+ * stalled the bucket's thread. The bounds on reads are budgets, not exact counts. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -207,6 +213,8 @@ START_TEST(nothing_is_shown_before_a_position_or_a_bound_is_committed)
 }
 END_TEST
 
+/* `reach` makes the scan wait until that position is committed. Without the append, it times
+ * out. */
 START_TEST(a_scan_waits_until_the_replica_has_reached_what_it_asks)
 {
     const struct msg req = {
@@ -231,6 +239,8 @@ START_TEST(a_scan_waits_until_the_replica_has_reached_what_it_asks)
 }
 END_TEST
 
+/* open_run makes a bucket that compacts within WITHIN_NS. Version 7 is erased, and is_on_disk
+ * searches the segments for its payload. */
 START_TEST(an_erased_event_keeps_its_position_through_compaction)
 {
     run = open_run("");
@@ -289,6 +299,7 @@ START_TEST(a_seek_reads_little_and_the_next_page_less)
 }
 END_TEST
 
+/* A *bracket* is the range of a segment's bytes in which the sought position must lie. */
 START_TEST(a_cold_seek_opens_one_index_and_reads_a_small_bracket_at_once)
 {
     open_bucket(8, 64U << 10);
@@ -348,6 +359,7 @@ START_TEST(segments_without_a_wanted_name_are_hardly_read)
 }
 END_TEST
 
+/* `gentle` says that the node has appends. A chunk without a match then rests before it replies. */
 START_TEST(a_gentle_scan_that_finds_nothing_rests_and_gets_on)
 {
     open_bucket(4, 16u << 10);
@@ -383,6 +395,8 @@ END_TEST
 
 enum harm { HARM_ROT, HARM_ROT_UNINDEXED, HARM_LOST, HARM_COUNT };
 
+/* Overwrites 600 bytes in the middle of the segment's events, which begin after three blocks. The
+ * worse harms also remove an index file, or the data file. */
 static void harm_segment(unsigned segment, enum harm harm)
 {
     char path[64];
@@ -442,6 +456,8 @@ START_TEST(damage_is_an_error_only_where_the_range_needs_it)
 }
 END_TEST
 
+/* A segment's checkpoint has in `reached` the last position before it, by which a seek chooses its
+ * segment. The test corrupts that in the first of its two copies, or a partition index. */
 START_TEST(damaged_checkpoints_and_indexes_change_nothing)
 {
     open_bucket(3, 16u << 10);
@@ -496,6 +512,8 @@ static unsigned take_tails(uint64_t *reached, size_t *next)
     return count;
 }
 
+/* A *follower* here is a subscriber. It gets only stored positions, so the five old events yield
+ * one message without events, when they are closed. */
 START_TEST(a_follower_gets_a_chain_of_all_stored_positions)
 {
     uint64_t reached = 0;

@@ -2,7 +2,12 @@
  * With two voters, each commit is on both disks. So the survivor may refill a partner that returns
  * with an empty or outdated disk, but never acts on mere silence. The step from two voters to three
  * must keep that safe. Whole bucket cores run on disks in memory, in virtual time; group_restart
- * with mem_disk_new() replaces a node's disk. */
+ * with mem_disk_new() replaces a node's disk.
+ *
+ * A bucket is one Raft group, and `group` here is all of its replicas. group_new_of(n, delay)
+ * bootstraps it on n nodes, and waits for a leader. A voter is a node together with its disk's id.
+ * A `listed` node starts as a later member of the cluster, and want_three tells a node that the
+ * replicas belong on the nodes 0 to 2. Equal `last_chain` hashes mean equal logs. */
 #include "bucketd/core/bucket_internal.h"
 #include "bucketd/core/raft/internal.h"
 #include "tests/unit/bucketd/group_world.h"
@@ -113,7 +118,9 @@ START_TEST(the_survivor_of_two_replaces_an_old_copy)
 }
 END_TEST
 
-/* Node 0 comes back with a disk that was replaced before, when node 1's has been replaced, too. */
+/* Node 0 comes back with a disk that was replaced before, when node 1's has been replaced, too.
+ * Another disk that has entries proves no loss, because the survivor's own log may be the outdated
+ * one. */
 START_TEST(a_partner_with_entries_is_never_given_up)
 {
     struct group_world *group = group_new_of(2, MS);
@@ -197,7 +204,8 @@ START_TEST(the_partner_completes_the_step_to_three)
 END_TEST
 
 /* If there are three or more replicas, the lost ones may have committed entries without the
- * survivor. Its files can still be backed up. */
+ * survivor. Its files can still be backed up: once the quorum counts as lost, a backup point of
+ * zeros says that no committed point is to be expected. */
 START_TEST(a_minority_never_goes_on_but_offers_its_files)
 {
     struct group_world *group = group_new_of((uint32_t)_i, MS);

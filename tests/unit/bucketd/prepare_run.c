@@ -5,7 +5,13 @@
  *
  * Each ask_ function sends a request and returns its id, without running the bucket. Replies
  * accumulate in run->out. `told` finds a request's latest one there, and fails the test if a final
- * reply is followed by another; `answer` first lets the bucket finish its work. */
+ * reply is followed by another; `answer` first lets the bucket finish its work.
+ *
+ * netd is the process that coordinates a transaction. A *prepare* logs its writes and locks its
+ * keys. The *commit* is an append that must get a position (a place in the global order) no later
+ * than the `deadline`. An *outcome* request asks whether that has happened, and a *settlement*
+ * stores or drops the prepared writes. `proposal` is the least position that a request may get. NOW
+ * is an arbitrary one, and DEADLINE lies a second later. */
 #include "tests/unit/bucketd/prepare_run.h"
 
 #include <stdlib.h>
@@ -51,6 +57,7 @@ struct bucket_stats run_stats(const struct bucket_run *run)
     return stats;
 }
 
+/* A key's partition lies in its second half, so the number can go into the first. */
 struct uuid key_of(uint32_t key)
 {
     struct uuid id = bucket_run_key(0);
@@ -103,6 +110,8 @@ uint64_t ask_prepare(struct bucket_run *run, uint32_t transaction, const struct 
     pack_keys(&keys, shares);
     req.flags |= APPEND_PREPARES;
     req.transaction_id = transaction_of(transaction);
+    /* The prepare names its future commit event, the time after which its locks are reported as
+     * overdue, and the transaction's number of events under all keys. */
     req.commit_event = event_of(1000 + transaction);
     req.keys = req.keys.len > 0 ? req.keys : buf_span(&keys);
     req.proposal = req.proposal != 0 ? req.proposal : NOW;
@@ -119,6 +128,7 @@ uint64_t ask_append(struct bucket_run *run, struct share share, struct msg_appen
     struct buf events = {0}, guards = {0};
     pack_share(share, &events, &guards);
     req.flags |= APPEND_GIVEN_ID;
+    /* With APPEND_GIVEN_ID, the bucket first searches its whole log for the event's id. */
     req.partition_key = key_of(share.key);
     req.count = 1;
     req.events = buf_span(&events);
@@ -174,6 +184,7 @@ static uint64_t ask_to_delete(struct bucket_run *run, uint32_t event,
     return req_id;
 }
 
+/* Erases the whole stream. A deletion is an append to `$deletions`, and `event` is its id. */
 uint64_t ask_deletion(struct bucket_run *run, uint32_t key, const char *stream, uint32_t event)
 {
     return ask_to_delete(run, event,
@@ -192,6 +203,8 @@ uint64_t ask_max_age(struct bucket_run *run, uint32_t key, const char *stream, u
                                                     .max_age_s = seconds});
 }
 
+/* TAG_reached and TAG_overdue are notices that answer no request. TAG_waits is the only interim
+ * reply: the request is queued for a locked key. */
 struct msg told(const struct bucket_run *run, uint64_t req_id)
 {
     struct msg last = {0}, msg;
@@ -235,6 +248,7 @@ uint64_t hold(struct bucket_run *run, uint32_t transaction, const struct share *
 {
     const struct msg msg = answer(run, ask_prepare(run, transaction, shares, PLAIN));
     ck_assert_int_eq(msg.tag, TAG_prepare_reply);
+    /* `stored` would mean that the events are in the log already, and nothing was locked. */
     ck_assert(!msg.u.prepare_reply.stored);
     return msg.u.prepare_reply.position;
 }

@@ -7,7 +7,13 @@
  * The test plays netd, with small numbers for transactions, keys and event ids. WRITE(key, event,
  * stream) appends an event, and WATCH(key, stream, length) expects a stream's length. ask_settle's
  * last argument commits or aborts. `told` returns the reply so far, with tag 0 if there is none,
- * whereas the CHECK macros first let the bucket finish its work. */
+ * whereas the CHECK macros first let the bucket finish its work.
+ *
+ * netd is the process that coordinates transactions, over a *link* to the bucket (one replicated
+ * log). A share with only a key just locks it. ask_commit sends the commit event, whose id is 1000
+ * + the transaction's number. A prepare or commit is refused with ERR_LATE once the bucket's
+ * positions in the global order have passed its deadline, by default DEADLINE. A hold is *overdue*
+ * after ALLOWANCE_MS (1 s), and *stuck* 5 s later; its waiters then fail with ERR_HELD. */
 #include <stdio.h>
 
 #include "tests/unit/bucketd/prepare_run.h"
@@ -71,6 +77,7 @@ START_TEST(a_refused_prepare_names_its_key_and_holds_nothing)
     ck_assert_uint_eq(told(run, changed).u.fail_reply.key, 1);
     CHECK_FAILS(run, wrong, ERR_WRONGVER);
     ck_assert_uint_eq(told(run, wrong).u.fail_reply.key, 2);
+    /* Stream "b" belongs to key 2, and event 9 is stored. */
     CHECK_FAILS(run, ask_prepare(run, 3, SHARES(WRITE(1, 1, "b")), PLAIN), ERR_INVALID);
     CHECK_FAILS(run, ask_prepare(run, 4, SHARES(WRITE(1, 9, "a")), PLAIN), ERR_EXISTS);
     ck_assert_uint_eq(run_stats(run).holds, 0);
@@ -233,6 +240,8 @@ START_TEST(a_late_request_waits_no_longer)
 }
 END_TEST
 
+/* A netd (`origin`) begins a new `epoch` when it resends its requests, which voids the older
+ * copies. */
 START_TEST(a_waiter_leaves_with_its_abort_its_epoch_or_its_link)
 {
     struct bucket_run *run = run_begin(SMALL);
@@ -274,6 +283,7 @@ START_TEST(what_is_queued_behind_a_waiter_leaves_with_its_link)
 }
 END_TEST
 
+/* The prepared parts may have 16 MiB in all, and so may the line. Two large events exceed that. */
 START_TEST(prepared_parts_and_the_line_have_bounds)
 {
     struct bucket_run *run = run_begin(LARGE);
@@ -432,6 +442,8 @@ static struct bucket_run *begin_own(enum own kind, uint32_t count)
     return run;
 }
 
+/* Counts the streams to which the bucket has written. A schedule adds a copy of its event when it
+ * is due, and a trim by age removes the event. */
 static uint32_t count_written(struct bucket_run *run, uint32_t count)
 {
     uint32_t written = 0;
@@ -488,7 +500,8 @@ START_TEST(an_own_write_outlasts_a_stuck_hold_and_is_named_meanwhile)
 END_TEST
 
 /* An append that cancels the schedule, or a change of the setting, joins the wait queue before the
- * own write or after it. */
+ * own write or after it. If it comes before, the own write is dropped: the stream then lacks the
+ * schedule's copy, or keeps its event. */
 START_TEST(an_own_write_is_checked_when_its_turn_comes)
 {
     const enum own kind = _i % 2 == 0 ? SCHEDULE : MAX_AGE;
@@ -510,7 +523,8 @@ START_TEST(an_own_write_is_checked_when_its_turn_comes)
 }
 END_TEST
 
-/* Each bit of a prepare's keys is flipped in turn. */
+/* Each bit of a prepare's keys is flipped in turn. The prepare may be refused, but a commit
+ * never. */
 START_TEST(whatever_is_prepared_can_be_committed)
 {
     struct bucket_run *run = run_begin(LARGE);

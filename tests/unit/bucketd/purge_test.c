@@ -6,7 +6,13 @@
  * turns. They erase three, corrupt the first segment, and let check_round run a pass of compaction.
  * Most loop tests run with the segment's index (_i == 0), and without it. offset_of finds the
  * unique text (*mark*) that begins an event's payload, and is_on_disk searches all segments for
- * it. */
+ * it.
+ *
+ * An erasure hides an event at once, and compaction removes its content within WITHIN_NS.
+ * delete_in(run, stream, DELETION_EVENTS, version) asks for one. A segment has a header, batches of
+ * records with a header each, and a footer. A purge copies corrupt bytes unchanged, and overwrites
+ * them only where the old index says that they are an erased event's. Without an index, it gives up
+ * if corrupt bytes may hold content. New files are written in repair/, and staged as *.purged. */
 #include "bucketd/core/index/terms.h"
 #include "bucketd/core/log/segment.h"
 #include "tests/unit/bucketd/deletion_run.h"
@@ -318,6 +324,7 @@ START_TEST(the_file_stays_while_there_is_no_room_for_its_index)
 }
 END_TEST
 
+/* The seed chooses what survives of the unsynced writes: nothing, all, or a random part. */
 START_TEST(a_power_cut_at_each_operation_of_a_purge)
 {
     bool finished = false;
@@ -393,6 +400,8 @@ static void check_terms(struct bucket_run *run)
         ck_assert_int_eq(index_partition_position(index, &events, id, &position), ERR_OK);
         ck_assert(index_term_has(index, term, position) == (id != FIRST && id != SECOND));
     }
+    /* Each event that isn't erased has two terms, for its tag with and without its key. All share
+     * one more, for their type. */
     ck_assert_uint_eq(index_term_count(index), 2 * (events.count - 2) + 1);
     index_free(index);
 }
@@ -438,7 +447,8 @@ static struct segment_footer footer_of(struct bucket_run *run)
     return footer;
 }
 
-/* The third round finds nothing left to erase. */
+/* The footer counts the `emptied` events, and keeps the log's hash chain. Removing segments/erased,
+ * the record of compaction's progress, causes a third round, which finds nothing left to erase. */
 START_TEST(a_purge_adds_no_corruption_of_its_own)
 {
     struct bucket_run *run = closed_with_erasures();

@@ -6,7 +6,14 @@
  * read error. `decide` appends under the condition that no event after a position matches. The
  * reply is ERR_FAR if the leader's search exceeds its budget; `match` hints at a match by its
  * sequence + 1. check_condition checks a decision against the model, and returns whether it first
- * got ERR_FAR. */
+ * got ERR_FAR.
+ *
+ * A bucket is one log, in files called segments, and a position is an event's place in the global
+ * order; events that aren't *stamped* store none. `add` appends an event and notes it in `known`,
+ * `fill` appends random ones, and `invent` makes a random question. ask_at_random checks random
+ * queries and conditions against the model. The second argument of open_bucket shortens the hashes
+ * of tags, so that they collide. tag.tidx is a segment's index of tags. With `was_read`, the client
+ * has just read up to `after`, and the leader spends more on the rest. */
 #include "tests/unit/bucketd/queries_model.h"
 #include "tests/unit/run.h"
 
@@ -60,6 +67,8 @@ START_TEST(queries_and_conditions_equal_a_brute_force_search)
 }
 END_TEST
 
+/* The event is a match before it is committed, and no longer one once it is erased or trimmed,
+ * although that isn't committed either. */
 START_TEST(a_condition_sees_what_is_not_committed)
 {
     const struct question question = of_tags(0, 1);

@@ -9,7 +9,13 @@
  * counter changes.
  *
  * `leader` and `voted_for` hold a node's number + 1. A lower `age` is older. script_want sets the
- * target placement, with a digit for each node, and the first is the preferred leader. */
+ * target placement, with a digit for each node, and the first is the preferred leader.
+ *
+ * A replica stands one TIMEOUT after it has last heard a leader, plus a fifth of one for each live
+ * voter that ranks before it: those with disk space first, then those with a quick disk, then the
+ * older. One that needs a repair waits four timeouts more. Node 0's age is 10, and peer n's 10 + n.
+ * A voter is a node together with its disk's id, DISK(n). script_grant answers a peer's last vote
+ * request, and script_sync flushes the log. */
 #include "tests/unit/bucketd/scripted_raft.h"
 
 static struct script_peer *const one = &script.peers[1], *const two = &script.peers[2];
@@ -110,6 +116,9 @@ END_TEST
 
 enum start { TOGETHER, ONE_SILENT, ONE_DEAF, ONE_RAN_BEFORE, NEWER_TERM, NEVER_LED, STARTS };
 
+/* A new process waits one timeout for a leader, except after a *cold start*: every other voter has
+ * echoed its heartbeat, and is still in the term that it started with (`opened_term`). A log that
+ * never had a leader waits in any case. */
 START_TEST(voters_that_start_together_wait_for_no_leader)
 {
     if (_i == NEVER_LED)
@@ -169,6 +178,9 @@ START_TEST(a_full_disk_neither_votes_nor_stands)
 }
 END_TEST
 
+/* Until the first leader has written the disks into the configuration, a new replica looks like one
+ * that has lost its disk. It votes only if it knows that all replicas are new, or if the
+ * candidate's log names its disk (`your_disk_id`). A placement shows that the log isn't new. */
 START_TEST(an_unnamed_disk_votes_only_if_all_replicas_are_new)
 {
     enum { ALL_NEW, UNHEARD, NO_ECHO, RESTARTED, PEER_HAS_MORE, HAS_MORE, HAD_LOG, TOLD, CASES };
@@ -196,6 +208,8 @@ START_TEST(an_unnamed_disk_votes_only_if_all_replicas_are_new)
 }
 END_TEST
 
+/* `term_min` is the least term in which the replica may stand, and a `round` numbers one
+ * attempt. */
 START_TEST(only_grants_of_this_round_by_voters_count)
 {
     script_begin(5);
@@ -268,6 +282,8 @@ START_TEST(the_fittest_replica_stands_first)
 }
 END_TEST
 
+/* A peer's `boot` numbers its process, and is 5. The first three notices name an earlier process, a
+ * follower and an unknown node, and so change nothing. */
 START_TEST(nobody_waits_for_a_leader_that_is_known_to_be_gone)
 {
     for (int has_exited = 0; has_exited < 2; has_exited++) {
@@ -310,6 +326,8 @@ START_TEST(a_replica_with_more_committed_entries_gets_five_timeouts_to_lead)
 }
 END_TEST
 
+/* A row has how late the replica's own turn comes, and by how much that postpones its election: not
+ * at all below a quarter of a TICK, and by half a timeout at most. */
 START_TEST(a_stall_of_the_process_is_not_the_silence_of_its_peers)
 {
     const uint64_t stalls[][2] = {{TICK / 4 - 1, 0}, {TICK / 4, TICK / 4}, {TIMEOUT, TIMEOUT / 2}};
@@ -355,6 +373,8 @@ START_TEST(a_successor_stands_only_if_it_can_lead)
 }
 END_TEST
 
+/* raft_transfer stops appends. The request to take over leaves once the successor has the last
+ * entry, and is repeated each TICK. Node 9 is unknown, and a second transfer is ignored. */
 START_TEST(a_transfer_waits_for_the_last_entry_and_ends_after_a_timeout)
 {
     script_begin_leading(3);
@@ -429,6 +449,10 @@ static uint64_t timeouts_until_transfer(void)
     return UINT64_MAX;
 }
 
+/* The wished leader is the first wanted node with `balance_leaders`, and otherwise the oldest. It
+ * gets the leadership after a probation: 2 timeouts after its first start or one outage, and 30
+ * after a slow or full disk, a failed transfer or a second outage. Without `balance_leaders` it is
+ * always 30. In the first two cases, one timeout of it has passed before the election. */
 START_TEST(leadership_returns_to_the_preferred_node_when_that_is_stable)
 {
     enum { OLDEST, FIRST_WANTED, RESTARTED, WAS_SLOW, WAS_FULL, IS_FULL, SAME_AGE, CASES };
@@ -460,6 +484,7 @@ static void have_outage(bool restarts)
     script_pass(TICK);
 }
 
+/* The long probation doubles with each further outage, three times at most. */
 START_TEST(a_preferred_node_that_fails_again_and_again_waits_longer_each_time)
 {
     static const uint64_t waits[] = {2, 30, 60, 120, 240, 240};
@@ -472,6 +497,7 @@ START_TEST(a_preferred_node_that_fails_again_and_again_waits_longer_each_time)
 }
 END_TEST
 
+/* Outages are forgotten after 600 timeouts without one. */
 START_TEST(outages_are_forgotten_after_a_long_stable_time)
 {
     lead_beside_preferred(true);
@@ -514,6 +540,8 @@ START_TEST(a_preferred_leader_that_has_stepped_down_is_not_asked_back_soon)
 }
 END_TEST
 
+/* raft_lacks_room says that too many disks are full for a quorum. raft_yield tries to hand over, at
+ * most every five timeouts. */
 START_TEST(a_full_leader_yields_to_a_replica_with_space)
 {
     script_begin_leading(3);
@@ -537,6 +565,8 @@ START_TEST(a_full_leader_yields_to_a_replica_with_space)
 }
 END_TEST
 
+/* A leader whose write is `overdue` hands over only if a quorum of quick replicas has committed
+ * what it is still writing. While a read hangs, one successor is enough. */
 START_TEST(a_slow_leader_yields_if_the_others_do_without_it)
 {
     const struct {
@@ -560,6 +590,8 @@ START_TEST(a_slow_leader_yields_if_the_others_do_without_it)
 }
 END_TEST
 
+/* raft_on_corrupt returns whether this leader needs a repair, and an intact replica may take
+ * over. */
 START_TEST(a_corrupt_leader_yields_to_an_intact_replica)
 {
     script_begin_leading(3);
@@ -616,6 +648,8 @@ START_TEST(a_leader_begins_its_term_when_its_log_has_space)
 }
 END_TEST
 
+/* raft_begin_alone writes the vote and the first entry of a single replica's term. A leader is
+ * `settled` once an entry of its term is committed. */
 START_TEST(the_only_replica_begins_one_term_with_each_start)
 {
     script_begin_new(1);

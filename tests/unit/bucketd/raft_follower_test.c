@@ -7,7 +7,13 @@
  * from 3 on. A peer counts what it was sent (`acks`, `ticks`), keeps the last of each kind, and
  * sends `says` as its heartbeat (*tick*). script_sync flushes the log. A *probe* is a number that
  * the follower echoes in its acknowledgement. `leader` holds a node's number + 1. A *dismissed*
- * replica has its leader's permission to give up its log. */
+ * replica has its leader's permission to give up its log.
+ *
+ * An acknowledgement's `match_idx` ends the part of the log that is durable and known to equal the
+ * leader's. While the bucket `lacks_room`, the entries of one message wait in memory, and later
+ * ones are `dropped`, so that the leader sends them again. script_set_full fills the disk itself. A
+ * leader is `settled` once an entry of its term is committed. A heartbeat echoes the last one that
+ * its sender has heard, unless that is *deaf*. TICK is a tenth of the election TIMEOUT. */
 #include "bucketd/core/log/internal.h"
 #include "bucketd/core/log/recent.h"
 #include "tests/unit/bucketd/scripted_raft.h"
@@ -52,6 +58,9 @@ START_TEST(entries_alone_keep_a_follower_from_standing)
 }
 END_TEST
 
+/* The follower has 7 entries, of which 3 are committed. A refusal names the index after its last
+ * entry if the leader is beyond that, or the first index of a conflicting term. In a new term, logs
+ * must first be compared at the commit index or later, so the third case names 4. */
 START_TEST(a_refusal_says_where_the_logs_may_agree)
 {
     const struct {
@@ -182,6 +191,8 @@ START_TEST(a_full_disk_takes_no_entry_cut_or_term)
 }
 END_TEST
 
+/* `raw_bytes` says that the entries are compressed, which these aren't. The others have a term
+ * above the leader's, too few bytes, or the wrong index. */
 START_TEST(malformed_entries_are_logged_and_not_stored)
 {
     const struct entry_head out_of_turn[2] = {
@@ -203,6 +214,10 @@ START_TEST(malformed_entries_are_logged_and_not_stored)
 }
 END_TEST
 
+/* The cases are the ways to learn that this log isn't the group's: the leader has another hash
+ * chain or term at a committed entry, or another entry of the same term, lacks a committed entry,
+ * or judges this disk an old copy. The first three show only in entries, and the others in a
+ * heartbeat. HEALTH_GIVEN_UP asks the leader for the dismissal. */
 START_TEST(a_log_of_another_history_serves_nothing_until_it_is_dismissed)
 {
     enum { CHAIN, TERM, ENTRY, NEW_LEADER_LACKS, LEADER_LACKS, AFTER_START, OLD_COPY, CASES };
@@ -246,6 +261,8 @@ START_TEST(a_log_beyond_repair_serves_until_it_is_dismissed)
     ck_assert(one->tick.health == HEALTH_GIVEN_UP && one->ack.match_idx == 3);
     ck_assert_uint_eq(script_count_logged("log.beyond_repair"), 1);
     const uint64_t boot = script.config.boot, last = max_u64(one->tick.number, two->tick.number);
+    /* A dismissal is void if its term is old, or it echoes no heartbeat of this process. A row has
+     * the term, and the echoed process and number. */
     const uint64_t void_ticks[][3] = {
         {1, boot, last}, {2, boot - 1, last}, {2, boot, 0}, {2, boot, last + 1}};
     for (size_t i = 0; i < sizeof void_ticks / sizeof *void_ticks; i++)
@@ -274,6 +291,9 @@ START_TEST(a_damaged_log_neither_stores_nor_stands)
 }
 END_TEST
 
+/* Once the follower has reached the commit index in a settled leader's heartbeat, it is level until
+ * a timeout after it sent the heartbeat which that one echoes. It is then *behind*, and *stale*
+ * after STALE_AFTER without a quorum. */
 START_TEST(a_follower_is_in_sync_for_a_timeout_after_what_it_has_reached)
 {
     script_begin_following(3);
@@ -299,6 +319,10 @@ START_TEST(a_follower_is_in_sync_for_a_timeout_after_what_it_has_reached)
 }
 END_TEST
 
+/* A leader may come while a quorum is heard, or in the process's first timeout. A replica is
+ * *leaderless* after six timeouts without one, and an *orphan* if the silent node is the only
+ * voter. An empty log beside one that has begun (LOG_BEGUN_IDX) has lost its disk, and has no
+ * vote. */
 START_TEST(a_replica_knows_whether_a_leader_can_be_expected)
 {
     script_begin(3);
@@ -327,6 +351,9 @@ START_TEST(a_replica_knows_whether_a_leader_can_be_expected)
 }
 END_TEST
 
+/* A follower answers its leader's heartbeat if its own last one is half a TICK old, and sends the
+ * other followers every second one. After a timeout in which nothing has changed, the interval
+ * triples. With a leader, the follower's own timer waits a quarter longer. */
 START_TEST(a_follower_sends_heartbeats_when_it_is_awake_anyway)
 {
     script_begin_following(3);
@@ -360,6 +387,8 @@ static bool is_answered(uint64_t boot, uint64_t number)
            two->tick.echo_number == number && !two->tick.routine;
 }
 
+/* A heartbeat has its process's `boot` number, and a number of its own. A lower boot number counts
+ * only after four timeouts of silence, when no old message can still arrive. */
 START_TEST(overtaken_heartbeats_are_ignored)
 {
     script_begin(3);

@@ -9,7 +9,13 @@
  *
  * A *tick* is a heartbeat, which peers echo. A *probe* is a numbered append by which the leader
  * finds where a peer's log ends. A *round* is one batch of entries, from sending to commit. A
- * *proof* shows that a quorum still followed the leader after it was asked for. */
+ * *proof* shows that a quorum still followed the leader after it was asked for.
+ *
+ * script_ack(node, idx) acknowledges up to an entry, and ACK without `ok` is a refusal. script_sync
+ * flushes the log and runs all jobs. A peer that `is_up` sends `says` as its heartbeat each TICK, a
+ * tenth of the election TIMEOUT, and a *deaf* one echoes nothing new. A voter is a node together
+ * with its disk's id, DISK(n). A leader is `settled` once an entry of its term is committed, and
+ * raft_level_until tells until when it may then serve reads. */
 #include "tests/unit/bucketd/scripted_raft.h"
 
 static struct script_peer *const one = &script.peers[1], *const two = &script.peers[2];
@@ -30,6 +36,10 @@ static void commit_entry(size_t bytes)
     script_ack(1, wal_last_idx(script.wal));
 }
 
+/* Nodes 3 and 4 have entry 4, and a late acknowledgement doesn't take that back. The others don't
+ * count: they are beyond the log's end, of an old term, of another disk, or for entry 3. So the
+ * leader's own flush makes the quorum. raft_awaits_others holds until another voter has the
+ * entry. */
 START_TEST(an_entry_is_committed_when_a_quorum_of_voters_has_it_on_disk)
 {
     script_begin_leading(5);
@@ -71,6 +81,9 @@ START_TEST(entries_of_earlier_terms_are_committed_only_with_one_of_its_own)
 }
 END_TEST
 
+/* Node 0 leads with 8 entries. A refusal moves the probe behind the peer's last entry, or before
+ * the conflicting term. One is ignored if it answers an older probe, or if it would move forward
+ * although the peer hasn't committed that far. */
 START_TEST(a_refusal_moves_the_probe)
 {
     script_begin_following(3);
@@ -92,6 +105,8 @@ START_TEST(a_refusal_moves_the_probe)
 }
 END_TEST
 
+/* The wait for an answer starts at a quarter of a timeout, and doubles five times at most. Progress
+ * halves it, and a restart of the peer (`boot`) or a new term resets it. */
 START_TEST(unanswered_entries_are_probed_for_with_backoff)
 {
     const uint64_t quarters[] = {1, 2, 4, 8, 16, 32, 32};
@@ -138,6 +153,8 @@ START_TEST(at_most_64_messages_are_in_flight)
 }
 END_TEST
 
+/* A peer without room reports entries as `dropped`. The bytes in flight are then limited to half of
+ * what was sent between two drops: here 10 of the 20 entries. */
 START_TEST(a_replica_that_drops_entries_gets_half_as_many_bytes_at_a_time)
 {
     script_begin_leading(3);
@@ -159,6 +176,7 @@ START_TEST(a_replica_that_drops_entries_gets_half_as_many_bytes_at_a_time)
 }
 END_TEST
 
+/* `read` says that clients read at that replica. Others hear of a commit 5 ms later. */
 START_TEST(only_a_replica_with_readers_hears_of_a_commit_at_once)
 {
     script_begin_leading(3);
@@ -180,7 +198,10 @@ START_TEST(a_round_gathers_entries_for_as_long_as_rounds_queue)
     script_elect();
     script_pass(16 * MS);
     script_ack(1, 3);
-    /* The first round took 16 ms. The average then rises by 1 ms, and by much. */
+    /* During a round, the next one waits for three times the average round's excess over the
+     * quickest, plus a 16th of the quickest, and 20 ms at most. A row has that wait, and the
+     * round's time, which counts an eighth in the average. The first round took 16 ms. The average
+     * then rises by 1 ms, and by much. */
     const uint64_t rounds[][2] = {{MS, 24 * MS}, {4 * MS, 200 * MS}, {20 * MS, 30 * MS}};
     for (size_t i = 0; i < sizeof rounds / sizeof *rounds; i++) {
         script_append(1);
@@ -218,6 +239,8 @@ static void commit_usual_round(bool lacks_cpu, unsigned entries_behind)
     script_ack(1, 5);
 }
 
+/* The pause needs three entries in and behind the round. It lasts for the usual round's excess over
+ * the quickest. */
 START_TEST(a_pause_follows_a_shared_round_only_while_cpu_is_short)
 {
     commit_usual_round(false, 2);
@@ -232,6 +255,7 @@ START_TEST(a_pause_follows_a_shared_round_only_while_cpu_is_short)
 }
 END_TEST
 
+/* A round is large from 32 entries or 16 KiB on. */
 START_TEST(a_pause_ends_when_the_next_round_is_large)
 {
     commit_usual_round(true, 31);
@@ -247,6 +271,8 @@ START_TEST(a_pause_ends_when_the_next_round_is_large)
 }
 END_TEST
 
+/* Copies that leave together share the leader's network, so the second follower waits. Each case
+ * ends that wait: the commit, two timeouts, or a first follower that is full, slow or down. */
 START_TEST(a_large_entry_goes_first_to_the_replicas_that_its_commit_needs)
 {
     enum { COMMITTED, TOO_LONG, FULL, SLOW_DISK, DOWN, CASES };
@@ -275,7 +301,8 @@ START_TEST(a_large_entry_goes_first_to_the_replicas_that_its_commit_needs)
 }
 END_TEST
 
-/* Node 2 has entry 3. Entries 4 to 6 are only in the files, from which a job is about to read. */
+/* Node 2 has entry 3. Entries 4 to 6 are only in the files, from which a job is about to read.
+ * raft_reread_below drops entries from memory, and raft_busy says that such a job runs. */
 static void begin_catching_up(size_t bytes)
 {
     script_begin_leading(3);
@@ -288,6 +315,7 @@ static void begin_catching_up(size_t bytes)
     ck_assert(raft_busy(script.raft) && two->appends == 0 && !script_state().feeds);
 }
 
+/* Entries are compressed from 1 KiB on, and `raw_bytes` then has their plain size. */
 START_TEST(older_entries_come_from_the_files_and_are_compressed_if_large)
 {
     for (size_t bytes = 10; bytes <= 1000; bytes *= 100) {
@@ -333,6 +361,8 @@ START_TEST(a_read_that_is_outdated_or_fails_sends_nothing)
 }
 END_TEST
 
+/* One proof is under way at a time. Requests share it until its heartbeat has left, and later ones
+ * share the next. */
 START_TEST(a_proof_needs_echoes_of_a_later_heartbeat_from_a_quorum)
 {
     script_begin_leading(5);
@@ -362,6 +392,7 @@ START_TEST(a_proof_needs_echoes_of_a_later_heartbeat_from_a_quorum)
 }
 END_TEST
 
+/* The leader and the nodes 3 and 4 are the last quorum, so the echo of node 3 counts. */
 START_TEST(a_leader_steps_down_a_timeout_after_the_last_echo_of_a_quorum)
 {
     script_begin_leading(5);
@@ -379,6 +410,8 @@ START_TEST(a_leader_steps_down_a_timeout_after_the_last_echo_of_a_quorum)
 }
 END_TEST
 
+/* A leader is idle once all is committed, and nothing has changed for a timeout. A commit restores
+ * the full rate at once, and a peer's restart or a new placement after the next heartbeat. */
 START_TEST(an_idle_leader_sends_a_third_of_the_heartbeats)
 {
     script_begin_leading(3);
@@ -442,6 +475,9 @@ START_TEST(a_new_term_keeps_no_proof_or_progress_of_the_one_before)
 }
 END_TEST
 
+/* script_want sets the target placement, which makes node 3 a learner. With `waits`, it isn't this
+ * bucket's turn to fill learners, though `feeds` reports that one needs it. `bytes_per_s` limits
+ * their reads. Neither holds up voter 2. */
 START_TEST(only_learners_wait_for_their_turn_and_the_speed_limit)
 {
     struct script_peer *learner = &script.peers[3];

@@ -6,7 +6,12 @@
  * script_begin_leading(n), it leads n voters in term 2, and all have the entries up to 3. want()
  * sets the target placement, and script_voters() returns the voters, each with a digit for a node.
  * A peer that `is_up` sends `says` as its heartbeat (*tick*), and keeps the last one that it got,
- * which has the leader's verdict on it. A *guest* is a peer that neither votes nor is wanted. */
+ * which has the leader's verdict on it. A *guest* is a peer that neither votes nor is wanted.
+ *
+ * A wanted node is a learner until it has caught up, and gets only committed entries;
+ * raft_sendable_idx tells the last one that a node may be sent. The leader changes one voter at a
+ * time. JUDGED_UNWANTED invites a replica to leave, HEALTH_GIVEN_UP asks to, and JUDGED_DISMISSED
+ * allows it. A *deaf* peer echoes no new heartbeat. TICK is a tenth of the election TIMEOUT. */
 #include "tests/unit/bucketd/scripted_raft.h"
 
 static struct script_peer *const one = &script.peers[1], *const two = &script.peers[2];
@@ -56,6 +61,9 @@ START_TEST(a_start_finds_the_birth_without_a_read_for_each_batch)
 }
 END_TEST
 
+/* A log whose first nodes lost their disks may have been bootstrapped anew, while the real one
+ * lives on elsewhere. So it ignores a grown rival's messages, and stops (RIVAL_ANEW) once that has
+ * committed its birth, the entry LOG_BEGUN_IDX. */
 START_TEST(a_log_that_has_not_grown_stands_still_beside_one_that_has)
 {
     script_begin_leading(3);
@@ -78,6 +86,9 @@ START_TEST(a_log_that_has_not_grown_stands_still_beside_one_that_has)
 }
 END_TEST
 
+/* Two grown logs both go on, and report RIVAL_EQUAL until the rival has been silent for four
+ * timeouts. The leader adopts the term of a rival that has stopped, because clients look for the
+ * leader of the highest term. */
 START_TEST(a_log_that_has_grown_goes_on_beside_any_other)
 {
     script_begin_leading(3);
@@ -134,6 +145,7 @@ START_TEST(a_learner_votes_when_it_has_caught_up_within_a_timeout)
     ck_assert_str_eq(script_voters(), "012");
     ck_assert(!script_state().feeds);
     script_ack(3, 4);
+    /* A new voter's `generation` is the index of the configuration entry that adds it. */
     ck_assert_uint_eq(wal_voters(script.wal)->list[3].generation, 5);
     ck_assert_uint_eq(raft_sendable_idx(script.raft, 1),
                       4); /* until the configuration is durable */
@@ -158,6 +170,8 @@ START_TEST(a_learner_votes_when_it_has_caught_up_within_a_timeout)
 }
 END_TEST
 
+/* Node 2 goes only once the wanted node 4 is back. An unwanted leader transfers leadership instead,
+ * to a wanted node with a quick disk, and tries again every five timeouts. */
 START_TEST(unwanted_voters_go_one_by_one_the_silent_first_and_the_leader_last)
 {
     script_begin_leading(5);
@@ -198,6 +212,10 @@ START_TEST(a_voter_that_gives_up_goes_when_the_others_have_all_entries)
 }
 END_TEST
 
+/* Node 2 has reported 5 entries in term 2, of which 3 were committed and durable. It restarts with
+ * the row's term and last index. It is an old copy with a lower term, without those 3, or with
+ * fewer than 5 in the same term. That needs an intact log, and an echo to show that the report is
+ * current. */
 START_TEST(a_disk_that_returns_with_less_is_an_old_copy)
 {
     const struct {
@@ -268,6 +286,9 @@ START_TEST(the_survivor_of_two_goes_on_alone_only_if_its_partner_surely_lost_its
 }
 END_TEST
 
+/* The survivor of two voters may go on alone. So the third must not commit with the leader while
+ * the partner still takes itself for one of a pair, unless that has lost its log or can't
+ * append. */
 START_TEST(a_third_voter_gets_its_configuration_after_the_second)
 {
     enum { ACKNOWLEDGES, NEW_DISK, DAMAGED, CASES };
@@ -326,6 +347,8 @@ START_TEST(guests_are_forgotten_when_they_are_silent_or_a_leader_needs_their_pla
 }
 END_TEST
 
+/* The replica leaves only if its own placement agrees with the verdict. It is then `released`,
+ * which removes its files, whereas a `dismissed` one would begin anew. */
 START_TEST(an_unwanted_replica_asks_at_once_to_be_released)
 {
     script_begin_following(3);

@@ -5,7 +5,14 @@
  *
  * Each test starts with 30 events, with the ids 0 to 29, in the streams a, b and c by turns.
  * is_on_disk searches the segments for an id's payload, and flip_payload corrupts it. check_stream
- * takes a stream's first version, and an `e` for each event, or an `x` if it is erased. */
+ * takes a stream's first version, and an `e` for each event, or an `x` if it is erased.
+ *
+ * A bucket is one log, in files called segments. An erasure hides an event at once, and WITHIN_NS
+ * (one second) is the time allowed for removing its content. A trim (DELETION_KEEP, DELETION_BELOW)
+ * moves a stream's first version. Both are logged in the stream `$deletions`. Sorted runs are
+ * derived copies of segments, which exist here only with RUN_CONTENT_EVENTS. A replica reports the
+ * entry up to which erasures are done (`erased_idx`), and the time of the oldest waiting one
+ * (`erasing_ms`). SOON_NS is the longest wait after an interrupted round. */
 #include "bucketd/core/log/segment.h"
 #include "tests/unit/bucketd/runs_model.h"
 #include "tests/unit/run.h"
@@ -204,6 +211,8 @@ static uint64_t noted_version(struct bucket_run *run)
     return version;
 }
 
+/* After 8192 events of `$deletions`, a *checkpoint* advances the note without compacting, unless an
+ * erasure waits. One event more reaches half of `erasures_max`, and starts a round. */
 START_TEST(a_checkpoint_spares_a_start_the_trims_but_no_erasure)
 {
     enum { EVERY = 8192 };
@@ -235,7 +244,8 @@ START_TEST(a_checkpoint_spares_a_start_the_trims_but_no_erasure)
 }
 END_TEST
 
-/* An intact segment is read twice and written once. A corrupt one is read a third time. */
+/* An intact segment is read twice and written once. A corrupt one is read a third time. The rate is
+ * a byte for each millisecond, and `front` is the segment's header and checkpoint. */
 START_TEST(a_round_keeps_to_its_rate_and_counts_what_it_frees)
 {
     const uint64_t passes = 3 + (uint64_t)_i, front = wal_data_start(1);
@@ -268,6 +278,7 @@ END_TEST
 
 /* --- what a round waits for --- */
 
+/* The last argument of reclaim_turn says that a repair needs the directory repair/. */
 START_TEST(a_round_gives_way_to_a_repair_at_each_step_and_comes_again)
 {
     struct bucket_run *model = open_erasing(RUN_CONTENT_EVENTS);
@@ -314,6 +325,8 @@ START_TEST(a_segment_is_not_replaced_while_a_job_uses_its_index)
 }
 END_TEST
 
+/* damaged-1 stands for a quarantined log, which may hold erased content. While the replica has a
+ * corrupt segment (`holed`), it may still need that log. */
 START_TEST(only_an_erasure_removes_quarantined_logs_and_only_from_an_intact_replica)
 {
     struct bucket_run *run = open_filled();
@@ -341,6 +354,7 @@ static struct segment_header first_header(struct bucket_run *run)
     return header;
 }
 
+/* An *edition* is the version of a segment's file. */
 START_TEST(a_new_file_is_another_edition_of_the_same_segment)
 {
     struct bucket_run *run = open_erasing(RUN_CONTENT_EVENTS);
@@ -355,7 +369,9 @@ START_TEST(a_new_file_is_another_edition_of_the_same_segment)
     check_erased(run);
     ck_assert_uint_eq(stats_of(run).runs_damaged, 0);
 
-    /* A round without new deletions forgets nothing of the last one. */
+    /* A round without new deletions forgets nothing of the last one: that no trimmed event with
+     * tags is left, below which segment no truncated entries are (`uncut`), and how far trims were
+     * planned. */
     const struct erased done = run->bucket->deletions.done;
     restart(run);
     let_pass(run, WITHIN_NS);
@@ -373,7 +389,8 @@ static void log_damage(void *ctx, uint64_t segment)
     log_warn(bucket->env->log, "test.damage", "segment=%lu", segment);
 }
 
-/* The index still has the segment's streams, or it is lost too. */
+/* The index still has the segment's streams, or it is lost too. `listed` makes compaction assume
+ * that other replicas exist. */
 START_TEST(a_replica_leaves_a_corrupt_segment_to_the_repair_and_goes_on)
 {
     struct bucket_run *run = open_erasing(RUN_CONTENT_NONE);

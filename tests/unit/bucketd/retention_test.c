@@ -6,7 +6,14 @@
  * A trim by age costs a *record*, an event of `$deletions`. So all but a stream's first trim may
  * wait for a *slack*, to share a record or an append. With `acked`, events stay while a consumer
  * group needs them, and a *sweep* wakes the stream when the group has moved on. check_stream takes
- * a stream's first version, and an `e` for each event that is left. */
+ * a stream's first version, and an `e` for each event that is left.
+ *
+ * A bucket is one log. A setting limits a stream's length (`max_len`) or its events' age, and is
+ * itself logged as a record. `append` stores one event, and let_pass runs the bucket.
+ * stats_of(run).timers counts only the settings of streams with events, and timer_table_count all
+ * that are in memory. The files `groups` are snapshots of that table; without them a start replays
+ * the log. Times in the age table are rounded down, so an event goes a millisecond after its
+ * age. */
 #include "bucketd/core/bucket_internal.h"
 #include "common/stream_name.h"
 #include "tests/sim/prng.h"
@@ -116,6 +123,8 @@ static void remove_snapshots(struct bucket_run *run)
 
 /* --- evictions --- */
 
+/* Each stream has two records: its setting, and the trim that empties it. Evictions begin with the
+ * third idle setting, so two stay in memory. */
 START_TEST(expired_streams_leave_memory_and_keep_their_settings)
 {
     const struct rec_stream_retention how = {.max_len = 2, .max_age_s = 5};
@@ -161,7 +170,8 @@ START_TEST(empty_streams_do_not_count_towards_the_limit)
 }
 END_TEST
 
-/* A replica of version 0.4.0 would keep what is evicted beside it. */
+/* A replica of version 0.4.0 would keep what is evicted beside it. A heartbeat without `evicts`
+ * shows such a replica, and pauses evictions for a minute. */
 START_TEST(evictions_wait_for_the_last_old_replica)
 {
     struct bucket_run *run = open_evicting(1);
@@ -277,6 +287,8 @@ START_TEST(slow_streams_share_their_records)
 }
 END_TEST
 
+/* max_age_turn returns when it next has work, or UINT64_MAX for never. The group reads the stream
+ * itself, or all streams. */
 START_TEST(streams_behind_a_stopped_group_have_no_timers)
 {
     const char *key = _i % 2 == 0 ? "s0" : "$all";
@@ -348,6 +360,7 @@ START_TEST(the_first_trim_comes_at_once_and_the_next_after_the_slack)
 }
 END_TEST
 
+/* A record trims at most 64 streams, all with the same age. */
 START_TEST(a_record_takes_along_the_waiting_trims_of_its_age_up_to_a_limit)
 {
     const unsigned count = _i == 0 ? 65 : 3;
@@ -377,6 +390,7 @@ START_TEST(a_record_takes_along_the_waiting_trims_of_its_age_up_to_a_limit)
 }
 END_TEST
 
+/* The trim fails at 2001 ms, and is tried again 5 s later. */
 START_TEST(a_stream_that_cannot_be_read_keeps_its_events_and_is_tried_again)
 {
     struct bucket_run *run = open_evicting(0);
@@ -394,6 +408,8 @@ START_TEST(a_stream_that_cannot_be_read_keeps_its_events_and_is_tried_again)
 }
 END_TEST
 
+/* A schedule is a delayed event, which appends a copy of itself when it is due. `acked` keeps it
+ * until then. */
 START_TEST(a_waiting_schedule_outlives_its_age_without_a_timer)
 {
     struct bucket_run *run = open_evicting(0);
@@ -416,7 +432,8 @@ START_TEST(a_waiting_schedule_outlives_its_age_without_a_timer)
 }
 END_TEST
 
-/* The stream's only event has version 0 and sequence 1. */
+/* The stream's only event has version 0 and sequence 1. A sweep rests for at least 100 ms, so the
+ * second one comes only after 5100 ms. */
 START_TEST(a_sweep_wakes_no_stream_that_is_still_needed_and_then_rests)
 {
     const char *key = _i == 0 ? "s0" : "$all";
@@ -437,6 +454,7 @@ START_TEST(a_sweep_wakes_no_stream_that_is_still_needed_and_then_rests)
 }
 END_TEST
 
+/* DELETION_BOUNDED erases only the stream's first `number` events. */
 START_TEST(only_deleting_all_of_a_stream_removes_its_setting)
 {
     const struct rec_stream_retention how = {.max_len = 5};

@@ -5,7 +5,14 @@
  * The bucket runs on a disk in memory, in virtual time. `no_room_in` makes new files under a path
  * prefix fail for lack of space. model_fill appends to 24 streams until the log has so many
  * segments, model_check compares all streams with a model, and model_check_merged asserts that
- * merges have caught up. */
+ * merges have caught up.
+ *
+ * A bucket is one log, in files called segments. A pause between tries starts at 0.1 s, and doubles
+ * up to ten minutes (RETRY_PAUSE_NS_MAX). A warning comes with the first failure, and then with
+ * each longest pause. Sorted runs are copies of segments, ordered by stream, and lookup tables find
+ * event ids; both are removed when the disk needs their space. Without faults, all work is over
+ * after QUIET_NS. model_erase(model, stream, version) erases an event, whose payload is_on_disk
+ * seeks in the segments, and is_in_runs in the runs. */
 #include "tests/unit/bucketd/runs_model.h"
 #include "tests/unit/run.h"
 
@@ -50,6 +57,8 @@ static bool has_file(const struct model *model, const char *path)
     return mem_disk_bytes(model->run->mem, path) != NULL;
 }
 
+/* Asserts that each sealed segment has its index, its file of event types (names) and its snapshot,
+ * that the summaries and tables cover them, and that no job awaits a retry. */
 static void check_all_is_derived(struct model *model)
 {
     const struct segments *segments = &model->run->bucket->segments;
@@ -236,6 +245,8 @@ START_TEST(merges_go_past_a_lost_segment)
 }
 END_TEST
 
+/* Runs with far more bytes than the log are usually full of trimmed events, and are rebuilt. Here
+ * they have the only copy of the lost segments' events. */
 START_TEST(a_run_that_is_larger_than_the_log_stays_if_the_log_has_lost_data)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);

@@ -1,8 +1,11 @@
 /* Tests that deleted content leaves the file of a sorted run in place. A sorted run is a copy of
  * sealed segments in which a stream's events lie together, in a *slot* of the file. An erasure
  * rewrites only the slots that have erased events, and then syncs. is_in_runs(model, stream,
- * version) searches the runs' files for an event's payload, and is_on_disk searches the
- * segments. */
+ * version) searches the runs' files for an event's payload, and is_on_disk searches the segments.
+ *
+ * Merges and compactions are over after QUIET_NS. `cost_bytes` counts the whole pages that an
+ * erasure has written, or read in vain. A slot never moves or grows. It is rewritten even if its
+ * events are empty already, because an earlier try may have reached only the page cache. */
 #include "bucketd/core/runs/erase.h"
 #include "tests/unit/bucketd/runs_model.h"
 #include "tests/unit/run.h"
@@ -86,7 +89,8 @@ START_TEST(only_the_slots_with_erased_events_are_written_and_each_once)
 }
 END_TEST
 
-/* An emptied event is longer than one of a single byte. */
+/* An emptied event is longer than one of a single byte, so the slot drops all of its copies. The
+ * stream still reads as three events ("eee"), because only the run was erased. */
 START_TEST(a_slot_that_would_grow_leaves_its_events_to_the_segments)
 {
     struct model *model = with_run(1);
@@ -118,7 +122,8 @@ START_TEST(each_failed_read_or_write_is_reported)
 }
 END_TEST
 
-/* If the trimmed events left the log first, nobody could find them in the run afterwards. */
+/* If the trimmed events left the log first, nobody could find them in the run afterwards. The run
+ * here is corrupt, so it can't be rewritten, and its file can't be removed either. */
 START_TEST(trimmed_events_stay_in_the_log_while_a_run_cannot_lose_them)
 {
     struct model *model = with_run(SMALL_BYTES);

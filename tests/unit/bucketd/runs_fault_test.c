@@ -6,7 +6,13 @@
  *
  * model_fill appends to 24 streams until the log has so many segments, and model_check compares all
  * streams with a model. Merges and compactions are over after QUIET_NS, which model_check_merged
- * asserts. is_in_runs and is_on_disk search the runs, or the segments, for an event's payload. */
+ * asserts. is_in_runs and is_on_disk search the runs, or the segments, for an event's payload.
+ *
+ * A bucket is one log, in files called segments. runs_end is the first segment that no complete run
+ * covers, and run_hash_end tells how far an output has come. model_erase(model, stream, version)
+ * erases an event, and model_trim moves a stream's first version. Setting `merge_retry.due_ns` to
+ * UINT64_MAX pauses merges. `crash_at` and `fail_at` number a disk operation, and the seed of
+ * mem_disk_crash chooses which unsynced writes survive: none for 0. */
 #include "tests/unit/bucketd/runs_model.h"
 #include "tests/unit/run.h"
 
@@ -43,6 +49,7 @@ static struct model *before_a_wide_merge(void)
     return model;
 }
 
+/* The merge must never need half as much space again as its result. */
 START_TEST(a_merge_replaces_its_inputs_file_by_file)
 {
     struct model *model = before_a_wide_merge();
@@ -266,6 +273,8 @@ START_TEST(a_full_disk_ends_all_merges)
 }
 END_TEST
 
+/* Asserts that no run has a trimmed event that the segments have lost. No later erasure could find
+ * it there. */
 static void check_runs_follow_log(const struct model *model)
 {
     for (uint32_t i = 0; i < MODEL_STREAMS; i++) {
@@ -304,6 +313,8 @@ START_TEST(trimmed_content_leaves_the_runs_in_place)
 }
 END_TEST
 
+/* `trim_bytes` is what rewriting single slots has cost this compaction. Beyond the cost of a
+ * rebuild, the runs are dropped instead. */
 START_TEST(runs_are_built_anew_where_that_is_cheaper)
 {
     struct model *model = with_trimmed_segment();
@@ -344,7 +355,8 @@ START_TEST(a_fault_at_each_operation_of_a_trim)
 END_TEST
 
 /* After a kill, the first compaction meets segments whose indexes of event types (names) are still
- * to be built. */
+ * to be built. `building` keeps that job from starting. Once the compacted segment waits for its
+ * other index files (`sealing`), the job must not take it. */
 START_TEST(no_index_of_names_is_built_before_the_others)
 {
     struct model *model = with_trimmed_segment();
@@ -445,7 +457,8 @@ START_TEST(a_damaged_segment_keeps_no_other_event_out_of_runs)
 }
 END_TEST
 
-/* Case 0 lets no time pass in which the bucket could check the free space. */
+/* Case 0 lets no time pass in which the bucket could check the free space. Both buckets get 200,000
+ * bytes beyond their other files, of which the runs take a part at first. */
 START_TEST(runs_cost_no_append_its_room)
 {
     uint64_t stored[2];
@@ -473,7 +486,8 @@ START_TEST(runs_cost_no_append_its_room)
 }
 END_TEST
 
-/* Another bucket may need the room, and has no way to tell this one. */
+/* Another bucket may need the room, and has no way to tell this one. The bucket checks the free
+ * space each second. */
 START_TEST(an_idle_bucket_gives_up_its_runs_on_a_disk_that_fills)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);

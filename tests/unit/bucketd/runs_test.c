@@ -5,7 +5,13 @@
  *
  * model_fill appends to 24 streams until the log has so many segments, and model_check compares all
  * streams with a model. Merges and compactions are over after QUIET_NS, which model_check_merged
- * asserts. is_in_runs(model, stream, version) searches the runs' files for an event's payload. */
+ * asserts. is_in_runs(model, stream, version) searches the runs' files for an event's payload.
+ *
+ * A bucket is one log, in files called segments, and a run *covers* a range of them; runs_end is
+ * the first that none covers. model_erase(model, stream, version) erases an event, model_trim moves
+ * a stream's first version, and compaction follows within WITHIN_NS (one second). On a `cold` disk,
+ * `jobs` counts background reads, and `blocking` those that would have stalled the bucket's thread.
+ * Chances are in millionths. */
 #include "tests/unit/bucketd/runs_model.h"
 #include "tests/unit/run.h"
 
@@ -133,6 +139,7 @@ START_TEST(runs_of_other_content_are_replaced)
 }
 END_TEST
 
+/* A *sweep* removes the files of runs that the bucket no longer uses. */
 START_TEST(a_sweep_leaves_the_files_of_others)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -304,6 +311,8 @@ static void add_random_item(struct buf *items, struct prng *prng)
     store_u32(items->ptr + begin, (uint32_t)(items->len - begin));
 }
 
+/* slice_compress may reuse the compressed block of a slice's first items (`known`), and compress
+ * only the new ones. That must cost at most 5 % more bytes than compressing afresh. */
 START_TEST(a_block_that_grows_unpacks_to_its_items_and_stays_small)
 {
     struct prng prng = {.state = 1};
@@ -359,6 +368,8 @@ START_TEST(runs_shrink_with_the_log)
 }
 END_TEST
 
+/* `void_reads` counts the reads that met a stale address. The run is rebuilt once they have cost as
+ * much as that does. */
 START_TEST(addresses_that_compaction_has_moved_are_renewed_when_that_pays)
 {
     struct model *model = model_new(RUN_CONTENT_ADDRESSES);
@@ -381,6 +392,8 @@ START_TEST(addresses_that_compaction_has_moved_are_renewed_when_that_pays)
 }
 END_TEST
 
+/* A run's file has a directory from hashes to slices, whose pages the index cache holds.
+ * `pinned_bytes` is the part of the cache that can't be evicted. */
 START_TEST(directories_stay_within_the_index_cache)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);

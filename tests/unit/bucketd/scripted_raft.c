@@ -19,6 +19,8 @@ static uint64_t now_ns(struct env *env)
     return script.now_ns;
 }
 
+/* DISK(0) is node 0's disk id, which it draws at random. It is also a multiple of the range of the
+ * election timer's jitter, so that jitter is exactly `jitter_ns`. */
 static void random_bytes(struct env *env, void *to, size_t len)
 {
     (void)env;
@@ -151,6 +153,7 @@ TCase *script_case(const char *name)
     return tcase;
 }
 
+/* Kills the replica, and starts it on the same disk as a new process, with a higher `boot`. */
 void script_restart(void)
 {
     const struct wal_callbacks of_log = {.ctx = &script,
@@ -180,6 +183,7 @@ void script_restart(void)
     script_turn();
 }
 
+/* Begins with an empty disk. Node 0 is the oldest (`age`), and each peer's process has `boot` 5. */
 void script_begin_new(uint32_t voters)
 {
     end_script();
@@ -207,6 +211,9 @@ void script_begin_new(uint32_t voters)
     script_restart();
 }
 
+/* Adds what a first leader would: entry 2 (LOG_BEGUN_IDX) of term 1, the configuration that names
+ * each voter's disk. The peers claim long logs, so that no leader seems to lack committed
+ * entries. */
 void script_begin(uint32_t voters)
 {
     script_begin_new(voters);
@@ -230,6 +237,7 @@ void script_begin_following(uint32_t voters)
     script.peers[1].says.term = 2;
     script.peers[1].says.leads = true;
     script_pass(TIMEOUT);
+    /* raft_leader returns a node's number + 1. */
     ck_assert_uint_eq(raft_leader(script.raft), 1 + 1);
 }
 
@@ -242,9 +250,11 @@ void script_begin_leading(uint32_t voters)
     for (uint32_t node = 1; node < voters; node++)
         script_ack(node, 3);
     script_pass(TICK);
+    /* A leader is `settled` once an entry of its term is committed. */
     ck_assert(script_state().settled);
 }
 
+/* The two phases are the pre-vote and the vote. */
 void script_elect(void)
 {
     script_await(&script.peers[1].vote_reqs);
@@ -258,6 +268,8 @@ void script_elect(void)
     ck_assert(raft_leads(script.raft));
 }
 
+/* The log learns of a full disk only from a failed write, so this fails that of an empty batch (a
+ * *witness*). */
 void script_set_full(bool is_full)
 {
     if (is_full) {
@@ -372,6 +384,8 @@ void script_receive(uint32_t node, const struct msg *msg)
     script_turn();
 }
 
+/* Sends the peer's heartbeat. Unless the peer is deaf, it echoes the replica's last one, and adopts
+ * a higher term from it. */
 void script_tick(uint32_t node)
 {
     struct script_peer *peer = &script.peers[node];
@@ -393,6 +407,8 @@ void script_grant(uint32_t node)
             .round = req->round);
 }
 
+/* The acknowledgement repeats the number of the last *probe*, an append by which the leader finds
+ * where the peer's log ends. */
 void script_ack(uint32_t node, uint64_t idx)
 {
     RECEIVE(node, entries_ack, .term = wal_term(script.wal), .ok = true, .match_idx = idx,
@@ -429,6 +445,8 @@ void script_replicate(const char *terms, struct msg_entries m)
     buf_release(&entries);
 }
 
+/* Appends an entry of this size. A change of consumer groups serves as one, since Raft doesn't look
+ * inside. */
 void script_append(size_t bytes)
 {
     struct buf changes = {0};
@@ -443,6 +461,7 @@ void script_append(size_t bytes)
     script_turn();
 }
 
+/* Sets the target placement, with a digit for each node. */
 void script_want(const char *nodes, struct msg_wanted m)
 {
     struct buf list = {0};

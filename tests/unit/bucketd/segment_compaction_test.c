@@ -1,7 +1,12 @@
 /* Tests the compaction of one sealed segment with compressed transactions. It drops entries that a
  * log truncation has killed (*cut* entries), and empties erased events, but keeps their positions
  * and the log's hash chain. A file in which nothing would change isn't replaced. The tests also
- * cover a segment as version 0.1.0 has sealed it, whose footer says nothing of cuts. */
+ * cover a segment as version 0.1.0 has sealed it, whose footer says nothing of cuts.
+ *
+ * A segment is one file of the log. A truncation only appends a record, so the cut entries' bytes
+ * stay until the file is rewritten. An *emptied* event has lost its type, tags, metadata and
+ * payload, but keeps its version and its position in the global order. `plan` lists the events to
+ * empty, and `minds_cuts` makes cut entries a reason to rewrite. wal_leave seals the segment. */
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/repair/segment_compaction.h"
 #include "tests/unit/bucketd/wal_support.h"
@@ -101,6 +106,7 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
     uint32_t position = 0;
     for (uint64_t at = 0; wal_entry_event(entry, &at, &scratch, &event, &position) == ERR_OK;) {
         const bool emptied = (event.more & MORE_EMPTIED) != 0;
+        /* An intact event has 5 bytes of metadata, and 500 of payload. */
         ck_assert_uint_eq(event.metadata.len + event.payload.len, emptied ? 0 : 505);
         ck_assert(span_equal(event.tags, span_str(emptied ? "" : "a,bc")));
         ck_assert_uint_eq(event.position, POSITION_FLOOR + event.version);

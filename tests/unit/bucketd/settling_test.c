@@ -9,7 +9,13 @@
  * The test plays netd, with small numbers for transactions, keys and event ids. WRITE(key, event,
  * stream) appends an event, and WATCH(key, stream, length) expects a stream's length. Each ask_
  * function returns a request id. `told` returns the reply so far, with tag 0 if there is none,
- * whereas `answer` and the CHECK macros first let the bucket finish its work. */
+ * whereas `answer` and the CHECK macros first let the bucket finish its work.
+ *
+ * netd is the process that coordinates transactions, and a bucket is one replicated log. A deadline
+ * is a position in the global order, and the bucket *closes* it by promising to store nothing more
+ * up to it. ask_settle's last argument commits or aborts, and it proposes positions from NOW +
+ * POSITIONS_PER_MS on. `held` in its reply says that there was a hold. Each transaction claims
+ * IN_ALL events under all its keys, and its commit event is 1000 + its number. */
 #include "proto/groups.h"
 #include "tests/unit/bucketd/group_world.h"
 #include "tests/unit/bucketd/prepare_run.h"
@@ -48,6 +54,8 @@ static bool is_committed(struct bucket_run *run, uint32_t transaction, uint32_t 
     return told(run, req_id).u.outcome_reply.committed;
 }
 
+/* Asks for the reply that this append has got, without storing it. It is ERR_NOTFOUND if there was
+ * none. */
 static uint64_t look_up(struct bucket_run *run, struct share share, uint64_t events_in_all)
 {
     return ask_append(
@@ -73,6 +81,7 @@ START_TEST(a_commit_stores_the_parts_above_its_position_and_only_once)
     const uint64_t repeated =
         ask_prepare(run, 2, SHARES(WATCH(3, "c", 1), WRITE(1, 1, "a")), PLAIN);
     CHECK_TAG(run, repeated, prepare_reply);
+    /* `stored` says that a part's events are in the log already, so nothing is locked. */
     ck_assert(told(run, repeated).u.prepare_reply.stored && run_stats(run).holds == 0);
     bucket_run_free(run);
 }
@@ -328,7 +337,8 @@ START_TEST(a_deposed_leader_sends_waiting_requests_to_the_next_one)
 }
 END_TEST
 
-/* A newer leader may know better, unless the refusal rests on an event that is committed. */
+/* A newer leader may know better, unless the refusal rests on an event that is committed. The proof
+ * is a round trip of heartbeats, which takes 10 ms here. */
 START_TEST(a_refusal_waits_for_a_proof_of_leadership)
 {
     const struct {
@@ -357,6 +367,8 @@ START_TEST(a_refusal_waits_for_a_proof_of_leadership)
 }
 END_TEST
 
+/* A hold fails its waiters 6 s after the prepare, but a new leader first has a second to get it
+ * settled. */
 START_TEST(a_new_leader_keeps_the_hold_and_lets_requests_wait_for_a_second)
 {
     struct group_world *group = group_new(NS_PER_MS);
@@ -419,7 +431,8 @@ static struct msg_group_reply ask_group(struct bucket_run *run, struct msg_group
     return told(run, req_id).u.group_reply;
 }
 
-/* Events 0 and 2 are of one key, and 1 of another. All are pending. */
+/* Events 0 and 2 are of one key, and 1 of another. All are pending: a consumer group has delivered
+ * them, and nobody has acknowledged them. */
 static struct bucket_run *run_with_pending(void)
 {
     struct bucket_run *run = run_begin(SEGMENT_BYTES);
@@ -463,6 +476,8 @@ static uint64_t acknowledge(struct bucket_run *run, const char *sequences)
     return count;
 }
 
+/* A transaction may acknowledge only pending events, in ascending order, and none whose predecessor
+ * of the same key would stay pending. Its prepare locks them like keys. */
 START_TEST(a_pending_event_is_acknowledged_by_one_transaction_only)
 {
     struct bucket_run *run = run_with_pending();

@@ -1,7 +1,11 @@
 /* Tests reads of events that the bucket's caches don't have: how many bytes are read, in how many
  * round trips, and that the bucket's thread never waits for the disk. The disk in memory counts
  * background reads as `jobs`, and reads that would have stalled the thread as `blocking`. While it
- * is `cold`, the kernel's page cache has nothing either. */
+ * is `cold`, the kernel's page cache has nothing either.
+ *
+ * A bucket is one log, in files called segments, with an index each. The *pager* does its reads,
+ * and keeps files open. Loop tests read forwards, and then in reverse. The bounds on bytes allow
+ * for each event's header, but not for a whole page. */
 #include <stdio.h>
 
 #include "bucketd/core/bucket_internal.h"
@@ -97,7 +101,8 @@ START_TEST(neighbours_are_read_together)
 }
 END_TEST
 
-/* The stream lies in more segments than a scan remembers, and than the pager keeps files open. */
+/* The stream lies in more segments than a scan remembers, and than the pager keeps files open. It
+ * keeps only a part of `read_files` open, and leaves the rest to its jobs. */
 START_TEST(any_range_of_a_stream_in_many_segments)
 {
     const unsigned versions = 4000;
@@ -179,6 +184,7 @@ START_TEST(jobs_use_the_files_that_are_open)
                                                           .bytes = UINT64_MAX,
                                                           .watermark = UINT64_MAX}});
     ck_assert(pager_busy(&run->bucket->pager));
+    /* pager_forget closes the pager's files whose paths begin so, which here is all. */
     pager_forget(&run->bucket->pager, "");
     ck_assert_int_ge(run->mem->files_open, VERSIONS - 1); /* the job still has these */
     bucket_run_settle(run);
@@ -191,6 +197,7 @@ START_TEST(jobs_use_the_files_that_are_open)
 }
 END_TEST
 
+/* `hinted` is the largest read-ahead that the bucket has asked of the kernel. */
 START_TEST(only_a_popular_index_is_read_in_large_pieces)
 {
     char text[16];

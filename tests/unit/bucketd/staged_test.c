@@ -1,7 +1,12 @@
 /* Tests the recovery from a crash while a compaction swaps a segment's files. The new data and
  * index files are first *staged* as *.purged, and then renamed. The test crashes at each disk
  * operation, and recovers while one staged file can't be opened. Old and new files must never be
- * mixed. */
+ * mixed.
+ *
+ * staged_exchange swaps in the files from REWRITE_DIR. The swap is decided once the last one is
+ * staged, and staged_recover, which a start calls, completes or undoes it. The index of a corrupt
+ * segment can't be rebuilt, so new data beside an old index would be lasting damage. `_i` is the
+ * unopenable file. */
 #include <stdio.h>
 
 #include "bucketd/core/index/index.h"

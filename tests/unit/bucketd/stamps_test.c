@@ -6,7 +6,14 @@
  * restarts and failovers by a *bound*, a log entry that lies 250 ms further, or 1 s (a *far* bound)
  * in a quiet bucket. `reached` tells netd the last committed position.
  *
- * Further tests cover the encoding of an event's position and tags. */
+ * Further tests cover the encoding of an event's position and tags.
+ *
+ * A bucket is one replicated log, and netd the process that sends it appends. Readers merge all
+ * buckets by position, and need the promises to know that no earlier event can follow. Stored
+ * positions begin at POSITION_FLOOR, and POSITION_OLD_END is the number before it. An event of a
+ * log that hasn't turned positions on is told 0. A promise's reply has in `last` the log's last
+ * position, and wal_high is its highest position or bound. A `strong` promise also waits for a
+ * proof of leadership. */
 #include "bucketd/core/bucket_internal.h"
 #include "bucketd/core/log/event.h"
 #include "tests/unit/bucketd/bucket_run.h"
@@ -153,7 +160,8 @@ START_TEST(positions_ascend_in_the_lane)
     ck_assert_uint_eq(append(run, NOW), LANE);
     ck_assert_uint_eq(append(run, NOW - SECOND), LANE + 1);
     ck_assert_uint_eq(append(run, LANE + 1020), LANE + 1020);
-    /* Three numbers are left in this tick. */
+    /* Three numbers are left in this tick, of the lane's 1,024. A transaction that doesn't fit
+     * begins in the next tick. */
     struct frame frame = ask_append(run, 100, NOW, 4);
     ck_assert_uint_eq(position_told(&frame, 0), LANE + POSITION_TICK);
     ck_assert_uint_eq(position_told(&frame, 3), LANE + POSITION_TICK + 3);
@@ -213,6 +221,8 @@ START_TEST(most_promises_write_nothing)
     ck_assert_uint_eq(promise(run, LANE + 5).last, LANE);
     ck_assert_uint_eq(append(run, NOW), LANE + 6); /* above the promise, below its bound */
     const uint64_t bound = LANE + 5 + POSITION_BOUND_AHEAD;
+    /* The two new entries are the bound and the event. Only a promise beyond the bound writes
+     * another. */
     ck_assert_uint_eq(promise(run, bound).last, LANE + 6);
     ck_assert_uint_eq(wal_last_idx(run->bucket->wal), idx + 2);
     ck_assert_uint_eq(promise(run, bound + 1).last, LANE + 6);
@@ -257,6 +267,7 @@ START_TEST(bounds_share_the_syncs_of_appends_or_come_once_a_second)
 }
 END_TEST
 
+/* A far bound would add to the jump at the next failover. */
 START_TEST(a_jump_of_positions_gets_no_far_bound)
 {
     struct bucket_run *run = open_run(1U << 20);
@@ -272,6 +283,7 @@ static void set_clock(struct bucket_run *run, uint64_t time)
     run->clock_ms = (time / POSITIONS_PER_MS) - (run->now_ns / NS_PER_MS);
 }
 
+/* Only the appends of a cluster's netd have an `origin`. */
 static struct frame ask_from_cluster(struct bucket_run *run, uint64_t proposal)
 {
     struct buf events = {0};
@@ -284,6 +296,9 @@ static struct frame ask_from_cluster(struct bucket_run *run, uint64_t proposal)
 
 enum after_far_bound { WAITS, SINGLE_NODE, CLOCK_IS_BEHIND, AFTER_FAR_BOUND };
 
+/* An event above the bound would be ordered after its own effects on other nodes, so appends are
+ * refused until the clock gets there. That isn't needed on a single node, and is of no use if the
+ * clock is far behind. */
 START_TEST(a_new_leader_waits_out_a_far_bound)
 {
     struct bucket_run *run = open_run(1U << 20);
@@ -305,6 +320,7 @@ START_TEST(a_new_leader_waits_out_a_far_bound)
 }
 END_TEST
 
+/* Such a write gets a position a little before the time, so that appends in flight keep theirs. */
 START_TEST(what_has_no_proposal_is_placed_near_the_time)
 {
     struct bucket_run *run = open_run(1U << 20);
@@ -431,7 +447,8 @@ START_TEST(reached_is_told_in_each_frame_and_where_it_moves)
 END_TEST
 
 /* A position is stored as its distance from the timestamp. The test covers each length of that
- * distance, in both directions, because some have a fast path. */
+ * distance, in both directions, because some have a fast path. Case 1 writes the event as
+ * compaction leaves it (*emptied*), with its hash chain. */
 START_TEST(a_position_is_read_as_it_was_written)
 {
     const uint64_t chain = 1;

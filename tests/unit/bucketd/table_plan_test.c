@@ -1,7 +1,13 @@
 /* Tests the choice of the next merge of lookup tables, on ranges alone. A table covers a range of
  * sealed segments, whose length is its *width*. Segments without a table get one, and neighbours
  * are merged until each is TABLE_RATIO times as wide as the next (*levelled*). The tests bound the
- * number of tables, and the sum of the widths that are written. */
+ * number of tables, and the sum of the widths that are written.
+ *
+ * A segment is one file of the log, and a lookup table finds the event ids or tags of many.
+ * table_plan_next returns a range, and which tables to merge into it; with `count` 0 it is built
+ * from the segments' indexes, which must be in files. A new table takes at least two segments, so
+ * the last one may stay uncovered. TABLE_RATIO is 4, which gives 1,300 segments at most 5
+ * tables. */
 #include "bucketd/core/tables/plan.h"
 #include "tests/unit/run.h"
 
@@ -89,6 +95,8 @@ START_TEST(a_growing_log_has_few_tables_and_rewrites_little)
 }
 END_TEST
 
+/* While many segments have no table, tables are merged only in tiers of TABLE_TIER of similar
+ * width. Levelling would write the same entries again and again. */
 START_TEST(an_old_log_is_covered_in_few_passes)
 {
     struct world world = {.in_memory = UINT32_MAX, .sealed = 1300};
@@ -127,6 +135,7 @@ START_TEST(an_index_in_memory_holds_no_other_segment_back)
 }
 END_TEST
 
+/* The two tables stand for a running merge, so other merges are confined to later segments. */
 START_TEST(new_segments_are_covered_during_a_wide_merge)
 {
     struct world world = {.in_memory = UINT32_MAX, .count = 2, .tables = {{0, 800}, {800, 1000}}};

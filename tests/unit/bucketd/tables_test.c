@@ -2,7 +2,12 @@
  * an id, which would let a retried append be stored twice. A table maps the hashes of ids to
  * addresses, for a range of sealed segments. Tables are merged as in an LSM tree, and are derived,
  * so a lookup falls back on the segments' indexes. Each may have a filter in memory, which spares
- * the read of a page. *Narrow* hashes have 8 bits, so that they collide. */
+ * the read of a page. *Narrow* hashes have 8 bits, so that they collide.
+ *
+ * A bucket is one log, in files called segments. `store` sends an append as a retry, so its id is
+ * looked up first, and event n has sequence n. Setting `merge_retry.due_ns` holds merges back until
+ * then. On a `cold` disk, `jobs` counts background reads, and `blocking` those that would have
+ * stalled the bucket's thread. `crash_at` and `fail_at` number a disk operation. */
 #include "bucketd/core/bucket_internal.h"
 #include "bucketd/core/index/format.h"
 #include "bucketd/core/scan/by_id.h"
@@ -165,6 +170,7 @@ START_TEST(a_lookup_reads_no_index_and_never_blocks)
 }
 END_TEST
 
+/* The query's second field is the oldest segment that may have the id. */
 START_TEST(a_search_goes_back_to_its_bound_and_no_further)
 {
     struct bucket_run *run = open_settled(_i != 0, 0);
@@ -188,7 +194,9 @@ START_TEST(a_search_goes_back_to_its_bound_and_no_further)
 }
 END_TEST
 
-/* Each narrow hash has entries in most segments, and therefore on several pages. */
+/* Each narrow hash has entries in most segments, and therefore on several pages. A narrow hash lies
+ * in the top byte. A hit has the offsets of one segment's events, or a `count` of 0 for one entry
+ * that leaves them to the index. */
 START_TEST(a_seek_visits_the_same_segments_in_both_directions)
 {
     struct bucket_run *run = open_settled(true, 0);
@@ -267,7 +275,9 @@ static void harm_table(struct bucket_run *run, enum harm harm)
         mem_disk_bytes(run->mem, file->path)->ptr[places[harm]] ^= 4;
 }
 
-/* A start finds the harm, or a lookup, or the check that follows the scrubber. */
+/* A start finds the harm, or a lookup, or the check that follows the scrubber. A start takes a
+ * removed table for one that was never built. A lookup reads only pages, and so misses harm to the
+ * parts that are in memory. */
 START_TEST(a_harmed_table_hides_no_id_and_is_rebuilt)
 {
     const enum harm harm = _i % HARMS;
@@ -304,7 +314,8 @@ START_TEST(a_merge_replaces_a_corrupt_input)
 }
 END_TEST
 
-/* The other log has the same disk id and as many segments, so only the chain differs. */
+/* The other log has the same disk id and as many segments, so only its hash chain differs. Such a
+ * table is dropped, but doesn't count as corrupt. */
 START_TEST(the_table_of_another_log_is_not_used)
 {
     struct bucket_run *runs[2];

@@ -5,7 +5,14 @@
  * Tags are bits. of_tags(key, bits) asks for events that have all those tags, under one key or,
  * with KEYS, under any. read_range and check_condition compare a query, or an append's condition,
  * with a brute-force search of `known`. The latter returns whether the leader's search exceeded its
- * budget. */
+ * budget.
+ *
+ * A bucket is one log, in files called segments. A table has a term's segments and offsets, and may
+ * have a filter in memory that spares the read of a page. `add` appends an event and notes it in
+ * `known`; tag bit n is the text "t:n". ask_at_random checks random queries and conditions.
+ * `pager.reads` counts reads, and on a `cold` disk `jobs` counts background round trips.
+ * `reclaim.segments` counts compacted segments, and `deletions.done.idx` rises when erasures are
+ * reported as done. */
 #include "bucketd/core/bucket_internal.h"
 #include "tests/unit/bucketd/queries_model.h"
 #include "tests/unit/run.h"
@@ -77,6 +84,7 @@ static void search_file(void *ctx, const char *name)
     search->is_found |= memmem(file->ptr, file->len, search->bytes, sizeof search->bytes) != NULL;
 }
 
+/* Returns whether the file of any table still has the hash of the tag ONCE. */
 static bool a_file_has_once(void)
 {
     const uint64_t term = term_of_tag(&run->bucket->segments.term_space, NULL, span_str("t:2"));
@@ -205,6 +213,9 @@ START_TEST(an_erased_tag_leaves_the_tables_before_it_is_gone)
 }
 END_TEST
 
+/* Other events of the segment have the erased one's tag. The table keeps the segment's old
+ * *edition* (file version), which shows that its offsets there are stale, and the queries must
+ * still be right. */
 START_TEST(a_table_stays_if_no_tag_is_lost_and_its_offsets_are_not_used)
 {
     const struct question once = of_tags(0, ONCE);

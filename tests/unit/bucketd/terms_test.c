@@ -171,7 +171,8 @@ static void cut(struct world *world, uint32_t events)
     index_end_cut(world->index);
 }
 
-/* Odd rounds have terms of 8 bits. The last ones have lists too long for the chunks. */
+/* Odd rounds have terms of 8 bits, so that they collide. The last ones have lists of positions too
+ * long for the chunks of memory in which the index keeps short ones. */
 START_TEST(seeks_equal_brute_force)
 {
     struct world *world = world_new((uint64_t)_i + 1, _i % 2 == 1);
@@ -193,6 +194,7 @@ START_TEST(seeks_equal_brute_force)
 }
 END_TEST
 
+/* An event with the nil partition key has the key that is derived from its stream's name. */
 START_TEST(a_key_that_is_not_stored_is_that_of_the_stream)
 {
     const struct term_space space = term_space_of(&index_salt);
@@ -204,6 +206,8 @@ START_TEST(a_key_that_is_not_stored_is_that_of_the_stream)
 }
 END_TEST
 
+/* A seek goes on from where the last one ended, in steps that double, and then bisects. So it takes
+ * about twice the logarithm of its distance. */
 START_TEST(short_seeks_take_few_steps)
 {
     const struct term_space space = term_space_of(&index_salt);
@@ -279,6 +283,7 @@ START_TEST(a_bad_file_is_never_taken_for_no_tags)
 }
 END_TEST
 
+/* The test leaves out index_end_cut, which takes the popped events' terms away. */
 START_TEST(the_check_finds_terms_of_events_that_were_cut)
 {
     struct world *world = world_new(1, false);

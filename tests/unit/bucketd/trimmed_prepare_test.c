@@ -2,7 +2,12 @@
  * of a two-phase commit's first phase. A trimmed event leaves its prepare no later than the log,
  * without any erasure. An erasure empties all prepares that are settled, but no open one. hold()
  * prepares a transaction, WRITE(key, event, stream) is its event, and ask_settle commits or aborts
- * it. */
+ * it.
+ *
+ * A trim moves a stream's first version, and an erasure demands that content leaves the disk within
+ * `erase_within_ns`. A commit stores the event again, perhaps in a later segment (file of the log).
+ * Nobody can find a trimmed event to erase it later, so its prepare must not outlive it.
+ * ask_deletion erases a whole stream. */
 #include <stdio.h>
 
 #include "bucketd/core/bucket_internal.h"
@@ -72,6 +77,7 @@ START_TEST(compaction_goes_back_for_the_prepare_and_no_further)
     trim(run, 2, "trimmed");
     for (unsigned step = 0; step < 1000; step++)
         run_pass_ms(run, 2);
+    /* The segment of the commit keeps only one event, the last of "kept", which began it. */
     ck_assert_uint_eq(count_content(run, committed_in), 1);
     ck_assert_uint_eq(count_content(run, 1), in_second - 1);
     ck_assert_uint_eq(count_content(run, 0), in_first);
@@ -100,6 +106,7 @@ START_TEST(an_erasure_empties_a_prepare_only_when_it_is_known_to_be_settled)
     fill(run, "erased", 3);
     mem_disk_bytes(run->mem, "segments/0000000000/data.evts")->ptr[SEGMENT_BYTES / 2] ^= _i == 1;
     const unsigned before = count_content(run, 0);
+    /* `incomplete` says that corruption may hide open prepares, so none counts as settled. */
     run->bucket->holds.incomplete = true;
     erase_and_wait(run, "erased", 3);
     ck_assert_uint_eq(count_content(run, 0), before);

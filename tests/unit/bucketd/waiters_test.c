@@ -5,7 +5,13 @@
  * The test plays netd, with small numbers for transactions and keys. SHARES lists a prepare's keys,
  * and ask_settle(run, n, false) aborts transaction n. `waits` is the interim reply to a queued
  * request. A deadline is a position, and is *closed* once the bucket has promised to store nothing
- * up to it. */
+ * up to it.
+ *
+ * netd is the process that coordinates transactions. A position is a place in the global order,
+ * about a time; TAG_close_req asks for such a promise. hold() prepares a transaction, and asserts
+ * that it has its locks. Each ask_ function returns a request id, whose reply the CHECK macros
+ * await. ask_commit sends a transaction's commit event, and WRITE(key, event, stream) is an event
+ * to append. */
 #include "tests/unit/bucketd/prepare_run.h"
 #include "tests/unit/run.h"
 
@@ -23,6 +29,7 @@ static void teardown(void)
     bucket_run_free(run);
 }
 
+/* With less time left, a prepare would lock its keys only to be aborted. */
 START_TEST(a_prepare_needs_a_quarter_of_its_time_left)
 {
     const uint64_t waiter = ask_prepare(run, 2, SHARES({.key = 1}), PLAIN);
@@ -100,6 +107,8 @@ START_TEST(one_stuck_hold_among_others_fails_a_request_at_once)
 }
 END_TEST
 
+/* Hold 1 is reported at 1 s and 2 s, and hold 2 at 1.3 s and 2.3 s. The latter is stuck at 6.3
+ * s. */
 START_TEST(each_hold_is_reported_and_gets_stuck_by_its_own_age)
 {
     run_pass_ms(run, 300);

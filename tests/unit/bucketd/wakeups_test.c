@@ -2,7 +2,11 @@
  * GROUP_WAKE asks for *news*, a message that says to read again. The leader wakes one node at a
  * time, by turns. A node without a free consumer *passes*, and silence for 100 ms wakes twice as
  * many. Each test starts with eight nodes that have read nothing and wait; node n uses link n +
- * 2. */
+ * 2.
+ *
+ * A bucket is one replicated log, and a link its connection to a node. The group reads the streams
+ * "order-*" (KEY). A woken node waits no longer until it reads again. A consumer holds a delivered
+ * event for a lease, unless it reads with GROUP_NO_ACK. GROUP_MOVE sets the group's position. */
 #include "proto/groups.h"
 #include "tests/unit/bucketd/bucket_run.h"
 #include "tests/unit/run.h"
@@ -131,6 +135,7 @@ START_TEST(the_end_of_a_lease_is_news)
 }
 END_TEST
 
+/* That read delivers nothing, but moves the group past those events. */
 START_TEST(events_of_other_keys_wake_one_node_a_second_later)
 {
     for (unsigned i = 0; i < 10; i++)

@@ -1,7 +1,13 @@
 /* Tests that the decoders of the log's records accept each field up to its limit, and nothing
  * beyond. The tests build records, entry headers (*heads*) and batch headers (*marks*) in memory. A
  * record is a CRC, a length, a kind and its fields. An entry's *chain* is the hash that links it to
- * the one before; an *emptied* entry has lost its content in a compaction, and stores its chain. */
+ * the one before; an *emptied* entry has lost its content in a compaction, and stores its chain.
+ *
+ * record_of's number is the record's first field, usually its term; WAL_NUMBER_MAX bounds terms,
+ * indexes and sequences. A *position* is an event's place in the global order, from POSITION_FLOOR
+ * to POSITION_MAX. A *bound* is an entry that reserves positions, and may also be POSITION_OLD_END,
+ * the number before the first. A *prepare* and its *settlement* are the two phases of a transaction
+ * over several keys. wal_record_read returns NULL for a valid record, and doesn't check the CRC. */
 #include <xxhash.h>
 
 #include "bucketd/core/log/batch.h"
@@ -44,6 +50,8 @@ START_TEST(short_records_have_exactly_their_fields)
 {
     const uint64_t bounds[] = {POSITION_OLD_END - 1, POSITION_OLD_END, POSITION_MAX,
                                POSITION_MAX + 1};
+    /* A cut truncates the log. It has the first dead index, its own term, and the index, term and
+     * chain of the last kept entry, which must be the one just before. */
     const struct span cut_after_4 = span_str("\2\4\1-chain--");
     expect_exact_length(ENTRY_NOOP, WAL_NUMBER_MAX, span_str(""));
     expect_exact_length(RECORD_VOTE, 1, span_str("\1"));
@@ -53,6 +61,7 @@ START_TEST(short_records_have_exactly_their_fields)
     for (size_t i = 0; i < sizeof bounds / sizeof *bounds; i++)
         ck_assert(is_record(record_of(ENTRY_BOUND, 1, span_of(&bounds[i], 8))) ==
                   (i == 1 || i == 2));
+    /* A settlement has an id of 16 bytes, and 0 or 1 for an abort or a commit. */
     ck_assert(is_record(record_of(ENTRY_SETTLED, 1, span_str("-transaction id-\1"))));
     ck_assert(!is_record(record_of(ENTRY_SETTLED, 1, span_str("-transaction id-\2"))));
     ck_assert(!is_record(record_of(ENTRY_SETTLED, 1, span_str("-transaction id-"))));
@@ -89,6 +98,9 @@ START_TEST(a_prepare_has_a_valid_position_and_keeps_its_chain_when_emptied)
 }
 END_TEST
 
+/* An event may trim its stream from `first_before` to `first`, at most up to and including itself.
+ * With `chain` it is emptied, and may have no content. `is_packed` makes its data compressed, and
+ * `text` is malformed as a list of deletions or extensions. */
 START_TEST(an_event_that_no_writer_makes_is_refused)
 {
     static const uint8_t zeros[EVENT_TAGS_BYTES_MAX + 1];
@@ -193,6 +205,8 @@ static enum err follows(struct span record, uint64_t last_term, size_t surplus)
     return err;
 }
 
+/* Bucket 0 has the even partitions below 4. A configuration entry must name this group and bucket,
+ * and 1 to REPLICAS_MAX voters. */
 START_TEST(an_entry_of_another_bucket_or_an_earlier_term_does_not_follow)
 {
     for (uint32_t partition = 2; partition <= 4; partition++) {
@@ -260,6 +274,10 @@ START_TEST(heads_and_marks_hold_no_number_that_could_overflow)
 }
 END_TEST
 
+/* A deletion names a stream that has had an event. It may move the stream's start forward from
+ * `first_before` to `first`, at most to the `next` version. It erases the single `versions`, and
+ * all below `erased_below`, which is at most `first`. `taken` has the next version that it erases,
+ * from 4, 5, 6 and so on. */
 START_TEST(a_deletion_stays_within_its_stream)
 {
     const uint64_t versions[] = {7, 9, 10}, taken[] = {4, 7, 7, 7, 9, 9, 10, UINT64_MAX};
@@ -307,6 +325,8 @@ START_TEST(uncommitted_items_leave_in_order_unless_they_are_cut)
 }
 END_TEST
 
+/* The record is an empty entry of term 7. Its bytes after the CRC are hashed, with the previous
+ * chain plus the term as the seed. */
 START_TEST(the_chain_is_the_hash_that_the_format_defines)
 {
     struct wal_point point = {.chain = 100};

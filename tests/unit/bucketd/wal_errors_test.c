@@ -5,7 +5,12 @@
  * small_log_new(replicas) makes three segments, with the entries 1 to 5, 6 to 9 and 10 to 13, in
  * the terms 1 to 3. The last three of each are transactions with a batch each. small_log_flip flips
  * a bit at a segment's offset, and run->positions[idx][0] is the offset of an entry. run_check
- * verifies the log against a model, and returns its last index. */
+ * verifies the log against a model, and returns its last index.
+ *
+ * A segment has a header and two copies of a checkpoint (its *front*), and then batches. wal_leave
+ * asks for a roll, run_term begins a new term with an entry, and small_log_reopen restarts the log.
+ * run_move goes on with another disk, and mem_disk_crash(mem, 0) keeps only what was synced.
+ * wal_fits says whether an entry can be appended. */
 #include "bucketd/core/log/entries.h"
 #include "tests/unit/bucketd/small_log.h"
 
@@ -86,6 +91,8 @@ static struct run *flawed_log(enum flaw flaw)
     return run;
 }
 
+/* A torn last batch is truncated, a corrupt front is rebuilt, and an earlier corrupt batch or a
+ * missing newest segment leaves the log `damaged`. Without any segment, a new log begins. */
 START_TEST(a_start_reports_any_error_and_the_next_one_finds_the_same_log)
 {
     const uint64_t last_idx[FLAWS] = {13, 12, 13, 13, 9, 1};
@@ -152,6 +159,7 @@ START_TEST(a_roll_outlasts_a_full_disk_and_ends_at_any_other_error)
         ck_assert_uint_eq(run_check(run), durable_idx);
         if (!goes_on)
             continue;
+        /* A separate file records the newest segment, so its loss is noticed. */
         small_log_remove(run, 3);
         ck_assert(small_log_reopen(run).lost_end);
     }
@@ -228,6 +236,8 @@ static enum err read_entries(struct run *run)
     return err;
 }
 
+/* The front of segment 2 has the last position in the global order (`reached`) and each partition's
+ * next sequence, as of entry 9. */
 static enum err peek_at_the_front(struct run *run)
 {
     const struct format_salt salt = wal_salt(&run->config, 2);
@@ -319,6 +329,8 @@ START_TEST(history_names_the_segment_that_cannot_be_read)
 }
 END_TEST
 
+/* `searches` counts the searches for an entry's place. history_rewind names the entry before the
+ * next read, which needs no search if the reader still knows that entry's place. */
 START_TEST(history_goes_on_only_from_an_entry_that_it_has_found)
 {
     struct run *run = small_log_new(3);
@@ -352,6 +364,8 @@ START_TEST(history_goes_on_only_from_an_entry_that_it_has_found)
 }
 END_TEST
 
+/* A row has the segment and offset to corrupt, the first entry to read, and the entry that the read
+ * reports as hidden. */
 START_TEST(history_names_the_entry_that_corruption_hides)
 {
     struct run *run = small_log_new(3);
@@ -411,6 +425,7 @@ START_TEST(a_whole_log_is_removed_with_all_its_files)
 }
 END_TEST
 
+/* That record must be rewritable on a full disk, which a capacity of 1 stands for. */
 START_TEST(a_first_start_is_durable_and_reserves_the_record_of_the_newest_segment)
 {
     struct run *run = run_new(1, 1, NULL);

@@ -6,7 +6,12 @@
  * that each begin with a *mark*, and a footer once it is sealed. small_log_new(replicas) makes
  * three segments, with the entries 1 to 5, 6 to 9 and 10 to 13, in the terms 1 to 3. The last three
  * of each are transactions with a batch each. small_log_flip flips a bit at a segment's offset, and
- * run->positions[idx][0] is the offset of an entry. A *cut* is a record that truncates the log. */
+ * run->positions[idx][0] is the offset of an entry. A *cut* is a record that truncates the log.
+ *
+ * small_log_batch returns the offset of an entry's batch, and small_log_reopen restarts the log. A
+ * *chain* is the hash that links an entry to the one before, and `voted_for` a node's number + 1.
+ * wal_fits says whether a record can be appended. A separate file records the newest segment's
+ * number, and wal_newest_forget removes it. */
 #include <stdio.h>
 
 #include "bucketd/core/log/event.h"
@@ -131,6 +136,8 @@ static void forge(struct run *run, const struct forgery *forgery)
     buf_release(&batch.bytes);
 }
 
+/* The log is in term 3, has voted for node 0, and its last batch says that entry 12 is committed.
+ * It has every fourth of 32 partitions, from 1 on. */
 START_TEST(a_last_batch_that_contradicts_the_log_is_corrupt_and_never_torn)
 {
     static const struct forgery forgeries[] = {
@@ -174,6 +181,8 @@ END_TEST
 #define CHECKPOINT(field) 1, offsetof(struct checkpoint, field)
 #define FOOTER(field)     2, offsetof(struct segment_footer, field)
 
+/* Each row flips the top bit of one byte, and corrects the CRC. At a field's offset + 5, that makes
+ * a number larger than any that the log allows. */
 START_TEST(a_header_checkpoint_or_footer_that_cannot_be_right_is_named)
 {
     const char *const disagrees = "footer disagrees with the batches",
@@ -282,6 +291,9 @@ START_TEST(a_file_that_ends_in_a_batch_is_torn_there)
 }
 END_TEST
 
+/* A row corrupts the entries `first` to `last`. With several replicas, the hole begins one entry
+ * earlier: a corrupt batch may hide a cut of the entry that wasn't known to be committed yet. Only
+ * such a replica can be repaired, and it may still record a vote. */
 START_TEST(a_start_tells_which_entries_corruption_hides)
 {
     const struct {
@@ -443,6 +455,8 @@ static void expect_replay(struct run *run, uint64_t segment, const struct wal_po
     ck_assert_uint_eq(idx, last_idx);
 }
 
+/* A replay rebuilds derived state from one segment. `before` is the index, term and chain of the
+ * entry that must precede it, and `last_idx` the last entry that the replay has shown. */
 START_TEST(a_replay_shows_entries_up_to_the_first_missing_one)
 {
     struct run *run = small_log_new(1);
@@ -472,6 +486,8 @@ START_TEST(a_replay_shows_entries_up_to_the_first_missing_one)
 }
 END_TEST
 
+/* The corrupt batch has the entries 14 and 15. The hole begins with 13, which wasn't known to be
+ * committed. The scan still finds the entries 10 to 12, and the 8 after the cut. */
 START_TEST(a_cut_into_corruption_leaves_the_entries_after_it_readable)
 {
     struct run *run = small_log_new(3);

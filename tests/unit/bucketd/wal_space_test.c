@@ -5,7 +5,14 @@
  * wal_retry_space.
  *
  * The disk is in memory, and its jobs run when the test says so. wal_leave asks to seal the newest
- * segment. small_log_new(replicas) makes a log of three segments that ends with entry 13. */
+ * segment. small_log_new(replicas) makes a log of three segments that ends with entry 13.
+ *
+ * A segment is one file of the log, whose batches begin at SMALL_DATA_START. The next segment is
+ * prepared once the newest is half full, by its bytes or by its index's memory (`memory_percent`).
+ * run_append appends one transaction, and run->spaces counts the log's notices that its space has
+ * changed. A *witness* is an empty batch that confirms the last sync, and wal_flush_witness returns
+ * whether one was started. A *brief* flush runs in the caller's thread. `fatal` with ERR_OK asks
+ * for a restart. */
 #include "bucketd/core/log/prepare.h"
 #include "bucketd/core/log/snapshot.h"
 #include "tests/unit/bucketd/small_log.h"
@@ -184,6 +191,7 @@ START_TEST(a_full_disk_gets_one_try_between_retries_and_its_last_space_is_used)
 }
 END_TEST
 
+/* `makes_room` says that the bucket is removing derived files, and wal_on_room_made that it has. */
 START_TEST(records_wait_while_space_is_being_freed)
 {
     struct run *run = open_log(2048 * KIB);
@@ -258,6 +266,9 @@ START_TEST(a_flush_without_space_is_tried_again_and_timed_anew)
 }
 END_TEST
 
+/* A start writes the last batch again, since its sync may have failed. A replica among several
+ * doesn't count it as durable until then. The retry succeeds only with two replicas, and with three
+ * the batch is lost. */
 START_TEST(a_start_without_space_to_rewrite_the_last_batch_begins_again_when_there_is)
 {
     for (uint32_t replicas = 1; replicas <= 3; replicas++) {
@@ -316,6 +327,8 @@ START_TEST(a_torn_end_that_cannot_be_zeroed_is_cut_off)
 }
 END_TEST
 
+/* Compaction needs such a segment sealed, because truncated entries and the prepares of two-phase
+ * commits hold copies of events. wal_leave returns the segment that will be the newest. */
 START_TEST(a_segment_is_left_on_request_if_it_has_content_even_dead_or_prepared)
 {
     enum { NOTHING, CUT, PREPARE, CASES };
@@ -347,6 +360,9 @@ START_TEST(a_segment_is_left_on_request_if_it_has_content_even_dead_or_prepared)
 }
 END_TEST
 
+/* A snapshot stores derived state at a segment's end. The two newest stay, and so does any that
+ * fits one block. A larger one stays if the log since the last large one that was kept is
+ * SNAPSHOT_KEPT_RATIO times its size. */
 START_TEST(old_snapshots_are_kept_where_they_are_cheap)
 {
     enum { SMALL = FORMAT_BLOCK, LARGE = SMALL + 1, ENOUGH = LARGE * SNAPSHOT_KEPT_RATIO };

@@ -1,7 +1,11 @@
 /* Tests configuration as people really have it: keys without a value, files that other systems have
  * written, paths that only a shell would expand, and secrets in files of their own. parse() reads a
  * text as the file f.yaml into the global `config`, and check_error compares the whole error
- * message. */
+ * message.
+ *
+ * Each test starts from the defaults, such as 4 buckets. The fourth argument of config_set names
+ * the value's origin, with which its errors begin. config_finish validates the whole configuration,
+ * derives dependent keys, and reads the secret files. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -105,7 +109,8 @@ START_TEST(paths_are_no_orders_for_a_shell)
 }
 END_TEST
 
-/* Creates a file in /tmp with this content and mode, and sets cluster.secret_file to its path. */
+/* Creates a file in /tmp with this content and mode, and sets cluster.secret_file to its path. The
+ * file may be readable by its group, but a mode with any of the bits 027 is refused. */
 static void give_secret_file(const char *content, size_t len, mode_t mode, char path[static 32])
 {
     snprintf(path, 32, "/tmp/config_test.XXXXXX");
@@ -148,7 +153,8 @@ START_TEST(the_secret_may_come_from_a_file)
     unlink(path);
     ck_assert_str_eq(config.cluster.secret, "0123456789abcdef");
     use_two_secrets(path);
-    /* Child processes get the secret itself, because they may not even see the file. */
+    /* Child processes get the secret itself from config_print, because they may not even see the
+     * file. config_print_shown is for people, and hides it. */
     struct buf printed = {0}, shown = {0};
     struct config child;
     config_print(&config, &printed);

@@ -1,5 +1,8 @@
 /* Tests the k-way merge with random sources: it yields what sorting all items would, and equal keys
- * in the order of their sources' numbers. */
+ * in the order of their sources' numbers.
+ *
+ * The caller owns the sources, and the merge holds only each one's current key. merge_first returns
+ * the lowest, merge_move_first gives that source its next key, and merge_remove_first ends it. */
 #include "common/merge.h"
 #include "tests/unit/run.h"
 

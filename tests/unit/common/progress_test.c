@@ -24,6 +24,7 @@ START_TEST(share_rate_and_time_left)
 }
 END_TEST
 
+/* The times left are 59.6 s and 3599.6 s, which must not round to "60 s" or "60 min". */
 START_TEST(time_left_has_no_sixty)
 {
     check_line(1000, 60600, 1, "backup: 1 %, 1.0 of 60.6 kB, 1.0 kB/s, 1 min left");

@@ -1,6 +1,9 @@
 /* Tests the parsing and matching of two settings. deletion.rules lists retention policies as
  * PATTERN=DAYSd or PATTERN=EVENTS, of which the first that matches a stream counts.
- * deletion.streams lists the patterns of the streams that clients may delete from. */
+ * deletion.streams lists the patterns of the streams that clients may delete from.
+ *
+ * retention_parse returns NULL on success, and otherwise says what it expected, with the wrong rule
+ * in `word`. parse() reads a text as the file f.yaml, and check_error compares the whole error. */
 #include <stdio.h>
 
 #include "common/retention.h"

@@ -2,7 +2,12 @@
  * may change its list, and lists are merged by gossip. They must converge, whatever messages are
  * lost, late or repeated. A change of one node's *rank* (wanted, silent, removed or gone) moves
  * only the replicas that it must. The *birth* is the placement at the cluster's bootstrap, and the
- * flag `is_even` selects even placement. */
+ * flag `is_even` selects even placement.
+ *
+ * A bucket is a replicated shard. placement_wanted(ranks, nodes, factor, buckets, out) places each
+ * on at least three nodes, whatever the factor, with the leader first. It takes nodes by rank:
+ * wanted, removed, silent (long unreachable), and last gone (removed and unreachable). RANK_NONE is
+ * an unused index. placement_holds tells the placement at the birth, which needs no list. */
 #include <stdio.h>
 
 #include "common/data_format.h"
@@ -31,8 +36,8 @@ static struct roster_entry entry_at(const char *address)
     return entry;
 }
 
-/* Makes a random change: a join, a removal, a `keep`, a zone or a new address. Returns the entry's
- * new version. */
+/* Makes a random change: a join, a removal or its undoing, a zone or a new address. Returns the
+ * entry's new version. */
 static uint64_t change(struct roster *roster, uint32_t node, uint64_t *random)
 {
     const struct roster_entry *old = roster_find(roster, node);
@@ -50,6 +55,9 @@ static uint64_t change(struct roster *roster, uint32_t node, uint64_t *random)
     return roster_find(roster, node)->version;
 }
 
+/* Plays random changes and gossip. Returns whether all holders' merged lists are equal, and have
+ * the highest version of each entry. roster_merge and roster_take_records return whether they have
+ * changed the list. */
 static bool ends_alike(uint64_t seed)
 {
     struct roster lists[HOLDERS] = {0};
@@ -99,6 +107,7 @@ START_TEST(random_changes_end_in_one_list)
 }
 END_TEST
 
+/* A cluster that is born in DATA_FORMAT_EVEN or later has the flag. */
 START_TEST(the_flag_for_even_placement_spreads_and_is_never_cleared)
 {
     struct config config = {.node.count = 3, .node.index = 3};
@@ -123,6 +132,8 @@ START_TEST(the_flag_for_even_placement_spreads_and_is_never_cleared)
 }
 END_TEST
 
+/* Each record but the last has one invalid field: a number at its exclusive limit, an address that
+ * isn't one HOST:PORT, or a zone that is too long or has other characters than A-Za-z0-9._-. */
 START_TEST(what_is_no_entry_is_passed_over)
 {
     char too_long[ROSTER_ADDRESS_LEN + 1];
@@ -154,6 +165,8 @@ START_TEST(what_is_no_entry_is_passed_over)
 }
 END_TEST
 
+/* A list travels in one frame between nodes, so an address and a zone have a joint limit. The test
+ * wants a margin of 1 KiB. */
 START_TEST(the_longest_list_fits_a_frame)
 {
     char address[ROSTER_ADDRESS_LEN];
@@ -185,6 +198,7 @@ static bool moves_only(uint32_t node, const struct placement *before, const stru
     return come == (placement_has(before, node) != placement_has(after, node));
 }
 
+/* A *life* is one random history of a cluster: six joins or changes of a rank. */
 START_TEST(no_copy_moves_without_need)
 {
     for (uint64_t life = 1; life <= LIVES; life++) {
@@ -231,6 +245,7 @@ START_TEST(a_list_keeps_the_copies_of_the_birth_and_shares_out_the_leads)
 }
 END_TEST
 
+/* Only two nodes are wanted, so the removed node 2 keeps the third replica of each bucket. */
 START_TEST(a_removed_node_keeps_what_nobody_can_take_and_leads_nothing)
 {
     const enum placement_rank ranks[] = {RANK_WANTED, RANK_NONE, RANK_REMOVED, RANK_WANTED,

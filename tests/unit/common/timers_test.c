@@ -13,6 +13,7 @@ struct alarm {
     uint64_t *last_ns;
 };
 
+/* A timer's `place` is its index in the heap + 1, so 0 shows that it has left the heap. */
 static void fire(struct timer *timer, uint64_t now_ns)
 {
     struct alarm *alarm = (struct alarm *)timer;
@@ -31,6 +32,8 @@ START_TEST(timers_fire_once_and_in_order_however_they_are_set_and_cancelled)
         alarms[i] = (struct alarm){.timer.fire = fire, .set_ns = UINT64_MAX, .last_ns = &last_ns};
     for (uint64_t now_ns = 0; now_ns < STEPS; now_ns++) {
         struct alarm *alarm = &alarms[prng_below(&prng, COUNT)];
+        /* A fifth of the steps cancel the timer: the chance is in millionths, and UINT64_MAX
+         * cancels. */
         alarm->set_ns = prng_chance(&prng, 200000) ? UINT64_MAX : now_ns + prng_below(&prng, 500);
         timers_set(&timers, &alarm->timer, alarm->set_ns);
         if (now_ns % 7 != 0)

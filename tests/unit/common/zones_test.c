@@ -2,7 +2,12 @@
  * shares of replicas and leaders within one. All versions must compute the same placement, so the
  * tests pin exact results. They also bound the CPU time, and show that zones count only once every
  * node has one. A node's *rank* says whether it is wanted, silent (long unreachable), or
- * removed. */
+ * removed.
+ *
+ * A bucket is a replicated shard, and the *roster* is the cluster's membership list.
+ * placement_of_roster takes the ranks, the roster, the number of replicas and that of buckets. A
+ * node is wanted unless a test says otherwise, and RANK_GONE is a removed one that is unreachable.
+ * The rows of `vectors` come from an independent implementation. */
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -95,6 +100,7 @@ static const struct {
     {".yzxyzx", SEVEN_AS_EVER},
 };
 
+/* placement_holds tells the placement at the cluster's bootstrap, which ignores zones. */
 START_TEST(nothing_moves_until_all_nodes_have_a_zone)
 {
     struct nodes *nodes = nodes_new(unzoned[_i].zones);
@@ -136,8 +142,9 @@ static double cpu_ms(void)
     return (double)now.tv_sec * 1e3 + (double)now.tv_nsec / 1e6;
 }
 
-/* netd serves nobody while it computes a placement. The time is a goal, as in
- * tests/support/timing.py: it fails the test only if SIERRADB_TEST_GOAL_FACTOR is set. */
+/* netd, the process that serves clients, serves nobody while it computes a placement. The time is a
+ * goal, as in tests/support/timing.py: it fails the test only if SIERRADB_TEST_GOAL_FACTOR is
+ * set. */
 START_TEST(a_large_cluster_is_placed_quickly)
 {
     char zones[101] = {0};
@@ -223,7 +230,8 @@ START_TEST(a_new_cluster_of_any_size_is_even)
 }
 END_TEST
 
-/* A node joins with any index, perhaps with a zone, or is removed, kept or lost. */
+/* A node joins with any index, perhaps with a zone, or is removed, taken back or silent. At least
+ * `copies` nodes stay wanted. A *life* is one random history of such changes. */
 static void change_any(struct nodes *nodes, uint32_t copies, uint64_t *random)
 {
     static const enum placement_rank leaves[] = {RANK_REMOVED, RANK_SILENT, RANK_GONE};

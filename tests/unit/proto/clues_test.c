@@ -3,7 +3,12 @@
  * (*name*), a literal part of a pattern, a key or a partition. A filter moves on to its next clue
  * when one proves common. The index must never keep an event from a filter that it passes, and
  * `compared` counts the filters that it had to try. clues_look shows it event i of a batch, and
- * clues_allow tells whether a filter may want that event. */
+ * clues_allow tells whether a filter may want that event.
+ *
+ * A filter is a list of words: glob patterns for streams, event types, and query *items*, each of
+ * which wants all of its tags and one of its types. A *wish* is up to two filters and a partition,
+ * which an event must all satisfy, and a `clue_set` is its entry in the index. clues_begin starts a
+ * batch, and clues_take_found returns each set that wants an event of it. */
 #include "proto/clues.h"
 
 #include <stdio.h>
@@ -68,6 +73,7 @@ static const char *invent(struct prng *prng, const char *alphabet, uint64_t len_
     return text;
 }
 
+/* A set keeps a bit for each event's index modulo 64, so batches of up to 70 cover the wrap. */
 START_TEST(what_passes_is_allowed)
 {
     struct prng prng = {(uint64_t)_i};
@@ -112,6 +118,7 @@ START_TEST(what_passes_is_allowed)
 }
 END_TEST
 
+/* Filter i has the patterns for the numbers 100 i to 100 i + 99, so 742 belongs to filter 7. */
 START_TEST(only_the_filter_that_is_meant_is_tried)
 {
     static const char *const forms[][2] = {
@@ -164,7 +171,9 @@ START_TEST(only_the_filter_of_a_tag_is_tried)
 }
 END_TEST
 
-/* All events have the clue that each of these filters offers first. */
+/* The events satisfy all but one part of each wish. By `_i`, that rare part is a tag, a part of the
+ * pattern, the type, the key or the partition. Each filter must arrive at it within three
+ * comparisons on average, instead of one for each of the 100 events. */
 START_TEST(a_filter_moves_on_to_a_rare_clue)
 {
     struct clues clues = {0};

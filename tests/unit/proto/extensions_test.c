@@ -1,6 +1,10 @@
 /* Tests the encoding of an event's extensions, a list of tagged optional fields. A list gives back
  * what was added, and truncated or changed bytes are never read beyond their end. A schedule is
- * *content*, while outcomes and retention changes are *bookkeeping*, and no list may have both. */
+ * *content*, while outcomes and retention changes are *bookkeeping*, and no list may have both.
+ *
+ * A schedule has the time at which a delayed event is due, and the type that it then gets. Outcomes
+ * are a deletion's results for each version. An erasure removes an event's content for good, and
+ * leaves its bookkeeping. */
 #include "proto/extensions.h"
 
 #include <stdlib.h>

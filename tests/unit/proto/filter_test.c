@@ -1,7 +1,13 @@
 /* Tests event filters: what passes, which packed filters from another process are refused, and what
  * they cost. A filter is a list of *words*. An event must match one of its stream patterns and one
- * of its names (event types), where it has any. A query also has a partition key or *items*, and an
- * event must then match one item: one of its names, and all of its tags. */
+ * of its names (event types), where it has any. A query also has a partition key, which the event
+ * must have, or *items*, or both. An event must then match one item: one of its names, and all of
+ * its tags.
+ *
+ * A word's `kind` is plain, key, item, item name or item tag. Only for a plain word does `is_name`
+ * choose between an event type and a glob pattern. filter_new builds a filter from the packed list,
+ * and gives NULL for an empty one. The stream `$deletions` has a further rule, stated at its
+ * test. */
 #include "proto/filter.h"
 
 #include <stdio.h>
@@ -74,6 +80,7 @@ START_TEST(one_kind_of_words)
 }
 END_TEST
 
+/* Too many or too long words are ERR_INVALID, and a truncated list is ERR_CORRUPT. */
 START_TEST(what_is_refused)
 {
     struct buf list = {0};
@@ -154,6 +161,12 @@ START_TEST(the_cost_grows_with_patterns_and_names)
 }
 END_TEST
 
+/* The server logs deletions in the stream `$deletions`, with the types Erased, Deleted, Trimmed and
+ * Configured. Clients use those types too, so such a record passes only if the filter asks for it:
+ * by a matching pattern that begins with `$` (also as `\$` or `[$]`), or by exactly `*` in a filter
+ * without types. `**` is no such pattern. An event of any other type is an old client's own, and
+ * passes as usual. filter_fits is filter_passes without this rule. In a row, NULL leaves that word
+ * out. */
 START_TEST(event_types_want_deletions_only_by_the_name_of_their_stream)
 {
     static const struct {
@@ -190,6 +203,8 @@ static bool lets_tagged(const struct filter *filter, const char *name, const cha
                                                         .tags = span_str(tags)});
 }
 
+/* The items are: the tags a and b; the tag a with the type Joined or Left; and the type Closed.
+ * Names and tags belong to the last item, and tags are separated by commas. */
 START_TEST(any_item_with_one_of_its_names_and_all_of_its_tags)
 {
     struct buf list = {0};
@@ -203,6 +218,8 @@ START_TEST(any_item_with_one_of_its_names_and_all_of_its_tags)
     filter_pack_item_name(&list, span_str("Closed"));
     ck_assert(filter_list_is_query(buf_span(&list)));
     struct filter *filter = make(&list);
+    /* filter_parts tells which fields of an event the filter needs: always the stream, and here the
+     * tags. */
     ck_assert(filter_is_query(filter) && filter_parts(filter) == (PART_STREAM | PART_TAGS));
     ck_assert(lets_tagged(filter, "Any", "a,c,b") && lets_tagged(filter, "Left", "a,a"));
     ck_assert(lets_tagged(filter, "Closed", "") && lets_tagged(filter, "Closed", "z"));
@@ -212,6 +229,8 @@ START_TEST(any_item_with_one_of_its_names_and_all_of_its_tags)
 }
 END_TEST
 
+/* An event with the nil partition key has the key that is derived from its stream's name. As in
+ * Redis Cluster, only a hash tag in braces counts if the name has one. */
 START_TEST(a_key_is_the_told_one_or_that_of_the_stream)
 {
     const struct uuid key = stream_name_key(&(struct uuid){0}, span_str("school"));
@@ -230,7 +249,9 @@ END_TEST
 
 START_TEST(what_is_refused_of_a_query)
 {
-    /* A letter for each word, by its kind: plain, key, item, name, tag. */
+    /* Each row has a letter for each word, by its kind: plain, key, item, name, tag, or `?` for an
+     * unknown one. A filter has at most one key. An item must be followed at once by a name or a
+     * tag, and those need an item before them. */
     static const char *const rows[] = {"kk", "i", "iit", "iti", "ipt", "t", "kn", "?"};
     struct buf list = {0};
     struct filter *filter;
@@ -242,6 +263,7 @@ START_TEST(what_is_refused_of_a_query)
         }
         ck_assert_msg(filter_new(buf_span(&list), &filter) == ERR_INVALID, "%s", rows[i]);
     }
+    /* Items, their names and their tags may each number QUERY_WORDS_MAX, and no more. */
     for (unsigned i = 0; i < QUERY_WORDS_MAX; i++) {
         filter_pack_item(&list);
         filter_pack_item_name(&list, span_str("Joined"));

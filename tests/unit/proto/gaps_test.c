@@ -1,7 +1,13 @@
 /* Tests *gaps*: the remembered ranges of a log in which a filter has found nothing, which later
  * scans skip. A gap at the end of a log is *open*, and grows with each new event until one passes.
  * Gaps must never cover an event that their filter wants, a quiet filter's gap keeps up with the
- * log, and the memory is bounded. Each filter here wants one event type. */
+ * log, and the memory is bounded. Each filter here wants one event type.
+ *
+ * A gap is {partition, from, to}, without `to`. It counts in one partition's sequence numbers or,
+ * with GAP_OF_ORDER, in the positions of the order over all partitions. gaps_show_event reports a
+ * new event, which closes the open gaps of the filters that may want it. The last argument of
+ * gaps_add says that the scan was costly; only such a scan adds a gap, and others only extend
+ * one. */
 #include "proto/gaps.h"
 
 #include <stdio.h>
@@ -115,7 +121,8 @@ START_TEST(a_quiet_filter_scans_nothing_again)
     begin(&world);
     for (uint32_t i = 0; i < 500; i++)
         append(&world, 0, 0);
-    /* Others have been further on, and have left as many gaps as are kept. */
+    /* Others have been further on, and have left as many gaps as are kept: four for each filter and
+     * partition. */
     for (uint64_t from = 400; from < 480; from += 10)
         (void)scan(&world, 0, 1, from, 5);
     for (uint64_t from = 0; from < 500; from += 50)
@@ -123,6 +130,7 @@ START_TEST(a_quiet_filter_scans_nothing_again)
     for (uint32_t i = 0; i < 500; i++)
         append(&world, 0, 0);
     ck_assert_uint_eq(scan(&world, 0, 1, 0, 1), 1000);
+    /* The index of filters has spared the new events any comparison with this one. */
     ck_assert_uint_eq(world.gaps.clues.compared, 0);
     append(&world, 0, 1);
     append(&world, 0, 0);
@@ -132,6 +140,8 @@ START_TEST(a_quiet_filter_scans_nothing_again)
 }
 END_TEST
 
+/* Readers share gaps only if both filters and `skips_erased` are equal. A filter for the type of
+ * erased events gets none, because an erasure could give an event in a gap that type. */
 START_TEST(gaps_belong_to_one_kind_of_reader)
 {
     struct world world;
@@ -155,6 +165,7 @@ START_TEST(gaps_belong_to_one_kind_of_reader)
 }
 END_TEST
 
+/* Each of the added filters takes over 500 bytes, so together they exceed the limit. */
 START_TEST(the_filters_used_least_recently_are_forgotten)
 {
     struct world world;

@@ -1,6 +1,10 @@
 /* Tests the parsing of keys in Redis's commands. A key names a stream, a partition ($partition-N),
  * or events of all partitions: $all, a category of streams ($ce-) or an event type ($et-). Each key
- * prints as one canonical text, and the last three kinds translate into filters. */
+ * prints as one canonical text, and the last three kinds translate into filters.
+ *
+ * A stream's category is the start of its name before a `-` or `:`, and is taken literally, not as
+ * a glob. The last three kinds are KEY_OF_GROUPS, and any invalid name with `$` is KEY_NONE. A UUID
+ * in braces before a stream's name is its partition key, and prints in lower case. */
 #include "proto/key.h"
 
 #include "proto/filter.h"
@@ -23,6 +27,7 @@ static bool prints_as(const char *text, const char *expected)
     return same;
 }
 
+/* Returns whether the key `text` includes an event of this stream and event type. */
 static bool shows(const char *text, const char *stream, const char *name)
 {
     struct key key = parse(text);

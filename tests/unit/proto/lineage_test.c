@@ -3,7 +3,12 @@
  * store has the same events. It must never claim too much, and must accept a checkpoint whose
  * events are all there. The first test checks that for random trees of restores, against a model
  * that knows which store has written each event. The others cover a backup that lacks the
- * checkpoint's history. */
+ * checkpoint's history.
+ *
+ * A position is an event's place in the store's global order, about its time in nanoseconds. A
+ * history's record has `shared`, the position up to which it has the events of the one before, and
+ * `parent`, the id of its backup's history. After a restore, new events lie above `bound`.
+ * generation_new makes an id of a time in seconds and a random number. */
 #include "proto/lineage.h"
 
 #include "common/generation.h"
@@ -72,6 +77,10 @@ static uint64_t shared_after(const struct rec_history *first, uint64_t position,
     return shared;
 }
 
+/* A store's first history begins only with its first checkpoint, so an earlier backup lacks it. Its
+ * id therefore has a fingerprint of the store in place of the time, and a restore records that as
+ * its parent. The fingerprint is made of the log's bootstrap id: 17 is this store, 18 another, and
+ * 0 gives no id. The last argument of lineage_first_id is the random part. */
 START_TEST(a_restore_knows_the_first_history_that_its_backup_lacks)
 {
     const struct uuid cluster = uuid_of_cluster(span_str("shop"));
@@ -91,6 +100,9 @@ START_TEST(a_restore_knows_the_first_history_that_its_backup_lacks)
 }
 END_TEST
 
+/* An id that has a time instead is accepted if it is at most 2 s older than the backup, since
+ * positions may be that far ahead of the clocks. A history without a `bound` is no restore, and
+ * shares nothing. */
 START_TEST(an_id_without_a_fingerprint_must_not_be_older_than_the_backup)
 {
     struct rec_history restored = {
@@ -101,7 +113,8 @@ START_TEST(an_id_without_a_fingerprint_must_not_be_older_than_the_backup)
     ck_assert_uint_eq(shared_after(&restored, SHARED, generation_new(BACKUP_S - 2, 7)), SHARED);
     ck_assert_uint_eq(shared_after(&restored, SHARED, generation_new(BACKUP_S - 3, 7)), 0);
     ck_assert_uint_eq(shared_after(&(struct rec_history){.id = restored.id}, SHARED, later), 0);
-    /* The truncated backup has lost the record of a restore that came after that history. */
+    /* A parent that is newer than the checkpoint's history shows that a truncated backup has lost
+     * the record of a restore. Nobody knows what that one dropped, so nothing is shared. */
     restored.parent = generation_new(BACKUP_S + 50, 1);
     ck_assert_uint_eq(shared_after(&restored, SHARED, later), 0);
 }

@@ -5,7 +5,13 @@
  *
  * The test plays both sides. The *watermark* is the partition's next committed sequence, and the
  * *level* is the time until which the replica counts as in sync. The third argument of a read is
- * the current time. */
+ * the current time.
+ *
+ * A bucket is the process that stores the events, and netd serves the clients. shelf_scan and
+ * shelf_version return false for a miss. shelf_put and shelf_show enter a stream that was read,
+ * shelf_begin a new one, and shelf_add the next event of either. Added events are served once the
+ * watermark covers them, and until then their stream misses. A level of UINT64_MAX never ends, and
+ * alone allows strong reads. */
 #include "proto/shelf.h"
 
 #include <pthread.h>
@@ -52,7 +58,8 @@ static void teardown(void)
     free(memory);
 }
 
-/* Each event's text follows from its stream and version. */
+/* Each event's text follows from its stream and version. The first two versions store no position
+ * in the global order, and stored ones begin at POSITION_FLOOR. */
 static struct rec_stored_event event_of(unsigned stream, uint64_t version,
                                         char text[static TEXT_MAX])
 {
@@ -200,6 +207,7 @@ START_TEST(it_answers_only_what_it_may)
     ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));
     store(3, 0, true);
     ck_assert(shelf_scan(&shelf, &req, 5, &events, &reply));
+    /* The event's sequence is 3. A request's `need` is the least watermark that it accepts. */
     ck_assert_uint_eq(reply.watermark, 4);
     req.need = 5; /* the client has seen more of this partition */
     ck_assert(!shelf_scan(&shelf, &req, 5, &events, &reply));
@@ -270,6 +278,8 @@ START_TEST(an_event_too_large_hides_its_stream)
 }
 END_TEST
 
+/* The stream keeps its newest five events. A range that is trimmed altogether, and an empty stream,
+ * are left to the bucket. */
 START_TEST(a_trimmed_stream_begins_at_its_first_version)
 {
     struct buf events = {0};
@@ -299,6 +309,9 @@ START_TEST(a_trimmed_stream_begins_at_its_first_version)
 }
 END_TEST
 
+/* Only a stream's newest SHELF_STRETCH_MAX events are served. A stream that entered with its first
+ * event leaves when it outgrows that, so that it doesn't push out all others. shelf_has tells
+ * whether a stream is there from a version on. */
 START_TEST(a_long_stream_stays_only_if_it_was_read)
 {
     const struct span read = span_str(names[0]), unread = span_str(names[1]);
@@ -404,6 +417,8 @@ START_TEST(nothing_torn_and_nothing_old)
 }
 END_TEST
 
+/* `reached` is the position of the replica's last committed event. It never falls, not even when a
+ * new process clears the cache. */
 START_TEST(reached_outlives_its_writer)
 {
     ck_assert_uint_eq(shelf_reached(&shelf), 0);
