@@ -17,6 +17,8 @@ function cut({position}) {
 
 const duration = ms => seconds(Math.max(ms, 1000) / 1000);
 
+// The recovery point is the newest moment that a restore would reach. If there is none, `no_backup_ms` says for how
+// long, and `upload_ms` estimates the rest of the first upload.
 function recoveryPoint({recovery_point_age_ms: age, no_backup_ms: none, upload_ms: upload, errors}) {
   if (age != null) return `${duration(age)} old`;
   if (none == null) return "not known";
@@ -33,6 +35,8 @@ export function archiveFacts() {
   ];
 }
 
+// Returns a paragraph for each error, and one for the buckets whose logs no node uploads. `make("p.advice", ...)`
+// builds an element with that tag and class.
 export function archiveNotes() {
   const {errors = [], unshipped = []} = node.cluster?.archive ?? {};
   const texts = unshipped.length > 0 ? [...errors, `no node ships these buckets: ${unshipped.join(", ")}`] : errors;

@@ -3,6 +3,9 @@
 // The data is a list of slots, each with the measurements of `step` milliseconds from its time `at`. The axis runs from
 // `from` to `now`. The SVG has 1000 by 100 units, and is stretched to fit. A chart keeps no state: its caller says
 // which slot is pointed at, and draws the chart again when that changes.
+//
+// `marks` are the times of notable events in the node's life. `make("div.plot", attributes, ...children)` builds an
+// element with that tag and class. The style sheet places an element by `--at`, a fraction of the width, and by `--y`.
 
 import {make} from "./parts.js";
 

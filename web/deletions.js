@@ -4,6 +4,10 @@
 // the address, and its metadata lists the streams. This screen finds those events with EFIND, page by page. To erase is
 // to remove events' content; to trim is to drop a stream's oldest events. `open` fills the screen and returns a
 // function that ends its search, and `shell` gives the equivalent command line.
+//
+// A Search fetches pages until the condition of its `go` holds, and calls its third argument on each change. A long
+// metadata value arrives cut short, and `textOf` fetches all of it. `make("p.lead", ...)` builds an element with that
+// tag and class, and `visible` escapes invisible characters. An `unlisted` screen has no entry in the menu.
 
 import {sierradb, textOf} from "./node.js";
 import {clockSeconds, count, make, show, some, table, visible} from "./parts.js";
@@ -49,6 +53,8 @@ function kept({max_len: length, max_age: age, acked}) {
   return `Retention set: at most ${limits.join(" and ")}${acked ? ", and all that groups need" : ""}`;
 }
 
+// Describes a row. `erased` lists single versions, all versions below `erased_below` are erased, and `first` is the
+// version at which the stream now starts. The type Configured is a change of the stream's retention policy.
 function what({type, retention, erased, erased_below: below, first}) {
   if (type === "Configured") return kept(retention);
   if (type === "Erased" && below != null)

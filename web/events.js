@@ -3,6 +3,10 @@
 // Content is shown as it is stored; only the line breaks and indentation of JSON are the page's own. The node sends
 // only the beginning of a long value, which is then called cut, and `textOf` fetches all of it. Throughout, `e` is an
 // event with the server's field names, and `visible` escapes invisible characters.
+//
+// `run` sends a command, and the rows of a read are last in its reply. ESCAN reads a stream by version, and EPSCAN a
+// partition, a fixed share of the streams, by sequence. An event with `due` is a schedule, which fires as the type
+// `due_name`. `make("span.name", ...)` builds an element with that tag and class.
 
 import {indented, isJson, membersOf} from "./json.js";
 import {run, textOf} from "./node.js";

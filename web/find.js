@@ -4,6 +4,10 @@
 // The page's address holds the text and the filters. The form only writes the address; the router then calls `move`,
 // which starts the searches again. Each Search runs a server command page by page, and calls `draw` when it has news.
 // `open` fills the screen and returns a function that ends its searches, and `shell` gives the equivalent command line.
+//
+// ESTREAMS finds streams by name, `eventList` events by text or filter, and `counting` all event types. `exactly` looks
+// up the stream with just this name, and EGET an event by id. `make("p.empty", ...)` builds an element with that tag
+// and class, and `show` replaces an element's children. An `unlisted` screen has no entry in the menu.
 
 import {eventRow} from "./events.js";
 import {counting, eventList, nameLink} from "./names.js";
@@ -114,12 +118,14 @@ function look(place, how, wanted) {
   if (!text && narrowed.length === 0)
     return empty("Type a stream, an event id, a tag, part of a name, or text in payloads.");
   if (new Blob([text]).size > TEXT_BYTES_MAX) return empty(`This is too long: the limit is ${TEXT_BYTES_MAX} bytes.`);
+  // With filters, a stream's row describes the matching event, which may be earlier than its last one.
   const streams = new Map(), names = new Map(), isEarlier = narrowed.length > 0;
   const [exact, byId, tagHeading, lists, heading, end] = Array.from({length: 6}, () => make("div"));
   let rows = STREAMS, pending = Boolean(text), theStream = null;
   const take = page => page.forEach(row => streams.has(row.stream) || streams.set(row.stream, {...row, isEarlier}));
   const pattern = anyCase(namesLike(text));
   const events = eventList([...(text ? ["TEXT", text] : []), ...narrowed], draw, text);
+  // The server takes a pattern of at most 256 bytes.
   const byName = text && pattern.length <= 256 && new Search(["ESTREAMS", "MATCH", pattern, ...narrowed], take, draw);
   const kinds = text && narrowed.length === 0 && counting(names, draw);
   const tagged =

@@ -5,6 +5,10 @@
 // A group's key is the stream that it consumes, or a key such as `$ce-order` that spans streams and is delivered in
 // order. A view's `read` fetches its data and returns a function that draws it, so a reply that a newer read has
 // overtaken is never drawn. The first argument of `command` is the permission to name if the server refuses.
+//
+// `overview` returns the numbers of all groups, and how many buckets (shards) were `silent`. `trouble` says what is
+// wrong with a group, or returns null. `make("p.dim", ...)` builds an element with that tag and class, and `show`
+// replaces an element's children. A # after a column's name aligns it as a number.
 
 import {eventRow} from "./events.js";
 import {pairs, redisCli} from "./node.js";
@@ -133,6 +137,7 @@ class Detail {
   async read() {
     const {key, name} = this, right = "%R~" + key;
     const [consumers, held, all] = await Promise.all([
+      // An entry of XPENDING has id, consumer, idle time, deliveries, and with REASONS the last failure's text.
       command(right, "XINFO", "CONSUMERS", key, name),
       command(right, "XPENDING", key, name, "REASONS", "-", "+", PARKED_MAX, PARKED), overview().catch(() => null)
     ]);
@@ -169,6 +174,7 @@ class Detail {
   }
 
   drawParked(items, total, order) {
+    // Deleting the pseudo-consumer releases all its events for another delivery.
     const again = () => this.act("XGROUP", "DELCONSUMER", this.key, this.name, PARKED);
     const shown = items.size < total ? ` These are the first ${items.size} of ${count(total)}.` : "";
     const blocked = order === "stream" ? "streams" : "partition keys";
@@ -189,6 +195,7 @@ class Detail {
   async item(id, tries, reason) {
     if (this.items.get(id)?.dataset.reason === reason) return this.items.get(id);
     const {key, name} = this, event = await eventOf(key, id).catch(() => null);
+    // SILENT releases a parked event, and resets its count of deliveries.
     const again = () => this.act("XNACK", key, name, "SILENT", "IDS", 1, id);
     const skip = () =>
       confirm(`Skip the event ${id}? This group will never receive it.`) && this.act("XACK", key, name, id);
@@ -252,7 +259,8 @@ function changes(key, name, look) {
     outcome);
 }
 
-// A group starts after an id, and the time itself is meant to be included. A small number would count events.
+// A group starts after an id, and the time itself is meant to be included. The server would take a small number for an
+// event's id, so an early time becomes the start.
 const idBefore = ms => (ms > TIME_MS_MIN ? `${ms - 1}-999999` : "0");
 
 const isOrdered = key => /^\$(?!deletions-)/.test(key);

@@ -3,6 +3,9 @@
 //
 // A transaction over several buckets (shards) locks its partition keys until its deciding bucket, which has the commit
 // record, tells the outcome. While that bucket is down, the locks stay.
+//
+// `node.cluster` is the status that the page polls. `run` sends a command, and words a lack of permission as "This user
+// ...". `pairs` turns a flat reply into an object. `make("p.dim", ...)` builds an element with that tag and class.
 
 import {node, pairs, run, sierradb} from "./node.js";
 import {copyable, count, make, seconds, table, visible} from "./parts.js";

@@ -3,6 +3,9 @@
 // The server calls an event's type its name. A Search runs a command page by page until its `go` condition holds, and
 // reports each page. `open` fills the screen and returns a function that ends its search, and `shell` gives the
 // equivalent command line. Other screens use `counting` and `eventList` too.
+//
+// `make("p.lead", ...)` builds an element with that tag and class, and `show` replaces an element's children. A # after
+// a column's name aligns it as a number. ENTRY is the type of events that Redis clients append without one.
 
 import {ENTRY, eventRow} from "./events.js";
 import {sierradb} from "./node.js";
@@ -63,7 +66,8 @@ function openAll(main) {
 }
 
 // Returns a list of the events that a search finds: {element, search, found(), go()}. Each call of `go`, or a click on
-// its button, adds at least EVENTS more if there are any. `text` is marked in them.
+// its button, adds at least EVENTS more, or else all that are left. The default search is EFIND, which goes through all
+// events, newest first. `text` is marked in them.
 export function eventList(args, changed, text, Kind = Find) {
   const rows = make("div.events"), more = make("button.quiet", {type: "button", hidden: true}, "Older events");
   const found = () => rows.childElementCount;

@@ -2,6 +2,9 @@
 //
 // The key is `$all`, or `$ce-CATEGORY`, `$et-TYPE` or `$tag-TAG`. A stream's category is its name up to the first - or
 // :. The order comes from positions, which a store that was upgraded from an old release may not have turned on yet.
+//
+// A position is an event's place in that order. `eventList` with an OrderedScan reads pages of the key from its first
+// `go` on. `make("p.dim", ...)` builds an element with that tag and class, and `show` replaces an element's children.
 
 import {eventList} from "./names.js";
 import {ask} from "./node.js";
@@ -18,7 +21,7 @@ const KINDS = {
 
 export const isOrdered = key => /^\$(all$|(ce|et|tag)-.)/s.test(key);
 
-// Links to $all, and to the categories of these streams.
+// Links to $all, and to the categories of these streams. A leading {UUID} is a partition key, and no part of a name.
 export function orderedLinks(streams, current) {
   const categories = streams.map(name => name.replace(/^\{[-0-9a-f]{36}\}/, "").match(/^([^$][^-:]*)[-:]/)?.[1]);
   const chosen = [...new Set(categories.filter(Boolean))].slice(0, CATEGORIES_MAX).sort();

@@ -2,6 +2,10 @@
 //
 // A projection is a client that reads events from a checkpoint of its own. The server knows only those that give a name
 // with their reads, at any node, and lists them as `readers` in the status that the page polls.
+//
+// A checkpoint says how far a projection has read. `lag_ms` is how far that is behind the store, and `idle_ms` the time
+// since its last read. Names are percent-encoded. `make("span.sign.soon")` builds an element with that tag and those
+// classes: here a warning sign.
 
 import {node} from "./node.js";
 import {decoded, make, seconds, table, visible} from "./parts.js";

@@ -2,6 +2,10 @@
 //
 // ESCHEDULES gives only each waiting schedule's partition and sequence. One batch of EPSCAN commands then reads their
 // due times, streams and types.
+//
+// A partition is a fixed share of the streams, and a sequence numbers its events. `due_name` is the type as which a
+// schedule fires. `ask("/api/run", ...)` sends one command or a list of them, and gives a refusal as {error}.
+// `make("p", ...)` builds an element.
 
 import {ask, pairs} from "./node.js";
 import {clockSeconds, fromNow, make, some, table, visible} from "./parts.js";

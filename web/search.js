@@ -9,7 +9,8 @@ import {ask, buckets, glob, isStuck, pairs, run} from "./node.js";
 import {make, visible} from "./parts.js";
 
 const AGAIN_MS = 1000;
-// Matches the errors after which asking again wouldn't help.
+// Matches the errors after which asking again wouldn't help. `run` words a lack of permission as "This user ...", and
+// "node N runs" says that a node's version is too old.
 const FINAL = /^(This user|INVALIDARG|ERR|READERR|TRYAGAIN node \d+ runs)/;
 
 export class Search {
@@ -49,7 +50,9 @@ export class Search {
     }
   }
 
-  // Fetches the next page. The cursor "0" says that it is the last.
+  // Fetches the next page. The cursor "0" says that it is the last. Except for SCAN, the reply is a flat map of
+  // `cursor`, `percent` and, last, the rows. EFIND finds events, and ESTREAMS streams. `pairs` turns a flat map into an
+  // object.
   async fetch() {
     const reply = await run(this.name, this.cursor, ...this.args);
     if (this.name === "SCAN") return {cursor: reply[0], found: reply[1].map(stream => ({stream}))};
@@ -125,7 +128,7 @@ export function progress(searches, what = "events can be searched") {
 // Returns a pattern for the names that contain the text. If the text has the wildcard *, the whole name must match.
 export const namesLike = text => (text.includes("*") ? glob(text) : `*${glob(text)}*`.replace("**", "*"));
 
-// Makes a pattern ignore case, unless it would then be longer than 256 bytes.
+// Makes a pattern ignore case, unless it would then be longer than the server's limit of 256 bytes.
 export function anyCase(pattern) {
   const both = pattern.replace(/[a-z]/gi, c => `[${c.toLowerCase()}${c.toUpperCase()}]`);
   return new Blob([both]).size <= 256 ? both : pattern;

@@ -3,6 +3,10 @@
 // The state is a plain merge of the events' JSON payloads, which the browser computes by reading the stream from its
 // start. It keeps the state at each page's start, so a later choice of a version resumes from the nearest one. Each
 // choice has a `turn`, and a result is drawn only if its turn is still the newest.
+//
+// ESCAN reads a range of versions, which count the stream's events from 0, and goes backwards towards "-". To trim is
+// to drop the oldest events. `members` gives a payload's keys and values as JSON text, or null if it is no object.
+// `make("p.dim", ...)` builds an element with that tag and class, and `show` replaces an element's children.
 
 import {searchDeletions, who} from "./deletions.js";
 import {coloured, eventRow, members} from "./events.js";
@@ -204,8 +208,9 @@ function length(stream, newest) {
 
 const deletionsLink = stream => make("a", {href: "#deletions/" + encodeURIComponent(stream)}, "Its deletions");
 
-// Describes a stream without events. A deleted stream reads like one that never existed, so the deletion log is
-// searched for it.
+// Describes a stream without events. A deleted stream reads like one that never existed, so the server's log of
+// deletions is searched for it. A row with `first` has moved the stream's start, and one with `erased_below` has erased
+// all before it.
 function nothing(stream, isShown) {
   const told = make("p", {role: "status"}, "This stream has no events. The first append creates it:");
   const element = make(

@@ -3,7 +3,9 @@
 //
 // The numbers come from INFO groups. `lag` counts the events not yet delivered, and `pending` those not yet
 // acknowledged, among them the `delayed` ones that wait for a retry. A parked event is a dead letter, which the group
-// keeps under the pseudo-consumer PARKED.
+// keeps under the pseudo-consumer PARKED. `full` means that the server's limit on pending events is reached, and
+// `oldest_ms` is the time since the oldest pending or parked event was first delivered. The buckets, the store's
+// shards, each report their part.
 
 import {ask, node, pairs} from "./node.js";
 import {decoded, seconds, some, visible} from "./parts.js";

@@ -1,4 +1,7 @@
 // The console's dialog that appends one event to a stream, with EAPPEND and an expected version.
+//
+// A version counts the stream's events from 0. The server refuses a wrong one with WRONGVER. `make("p.wrong", ...)`
+// builds an element with that tag and class.
 
 import {isJson} from "./json.js";
 import {pairs, run} from "./node.js";
@@ -66,6 +69,7 @@ async function append({stream, event, payload, metadata, tags, expected}, token)
   return pairs(await run(...command));
 }
 
+// Rewords an error. `run` describes a lack of permission as one to read (%R~), but an append needs one to write.
 function explain(error) {
   if (error.startsWith("INVALIDARG ")) return error.replace("INVALIDARG", "Nothing was stored:");
   const [, current] = error.match(/^WRONGVER current stream version is (\S+)/) ?? [];

@@ -1,6 +1,7 @@
 """The rules of a bank account, for the example bank. A command returns events or refuses, and `apply` folds events into
 an account. Nothing here uses a clock, a disk or a network, so the same events always make the same account, and a test
-needs no server. A form is a schema version."""
+needs no server. A form is a schema version. A snapshot is a stored copy of an Account, which saves applying all events
+again."""
 
 from __future__ import annotations
 

@@ -51,6 +51,7 @@ def arguments() -> argparse.Namespace:
 def decision(db: sierradb.Client, options: argparse.Namespace) -> Callable[[account.Account], account.Event]:
     match options.command:
         case "open":
+            # `find` returns a registered customer's stream, or None for a mere name.
             customer = Customers(db).find(options.owner)
             return lambda state: account.open_for(state, customer, None if customer else options.owner)
         case "deposit":
@@ -60,6 +61,8 @@ def decision(db: sierradb.Client, options: argparse.Namespace) -> Callable[[acco
     return account.close
 
 
+# `handle` loads the accounts, applies a rule of account.py, and stores its events atomically, once for each cause. The
+# Overview is a table of all accounts in SQLite, which `update` brings up to date.
 def run(options: argparse.Namespace) -> None:
     db = sierradb.Client(options.url)
     if options.command == "richest":

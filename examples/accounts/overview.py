@@ -3,7 +3,11 @@
 It reads `$all`, the events of all streams in one order, where a customer comes before the accounts that were opened for
 them. So the foreign key holds, live and in every rebuild. The checkpoint is one string, stored in the same transaction
 as the rows: each event counts exactly once, whenever this program ends. For other tables, change `TABLES` and `apply`,
-and add one to `FORM`: the file is then rebuilt from all events."""
+and add one to `FORM`: the file is then rebuilt from all events.
+
+A batch has the checkpoints before it (`after`) and behind it (`full_checkpoint`). Beside events it has erasures, which
+say that events of a stream have lost their content for good. `event_of` converts a stored event to its current schema.
+"""
 
 from __future__ import annotations
 

@@ -44,6 +44,7 @@ class Accounts:
         self.db = db
 
     def get(self, stream: str) -> Account:
+        """Returns the account's state. `decide` may call the function several times, and the last result counts."""
         found: list[Account] = []
         self.db.decide(lambda view: found.append(self.load(view, stream)))
         return found[-1]
@@ -67,4 +68,5 @@ class Accounts:
             return [NewEvent(stream, event.name, event.data, metadata={"form": EVENT_FORM})
                     for stream, event in zip(streams, events, strict=True)]
 
+        # The server records the id in the stream `scope`, and stores nothing for a second command with it.
         self.db.decide(decide, command_id=cause, scope=streams[0])

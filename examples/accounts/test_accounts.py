@@ -3,7 +3,11 @@ counts each event once and forgets what is erased.
 
 The rules need no server. The other tests use the one at ACCOUNTS_URL, and accounts that nobody else has. Those about
 erasure need `account-*`, `customer-*` and `folded-*` in its `deletion.streams`. The second argument of `handle` is the
-command's id, and amounts are in cents."""
+command's id, and amounts are in cents.
+
+`handle` folds an account from its events, applies a rule, and stores the result unless the account has changed or the
+id was used. The overview reads all events from a checkpoint, which it stores with its tables. An event without a `form`
+in its metadata has schema version 1, whose amounts are in euros. To erase is to remove events' content for good."""
 
 from __future__ import annotations
 
@@ -137,6 +141,9 @@ def test_transfers_neither_lose_nor_make_money(db: Client, tmp_path: Path) -> No
 
 
 def test_snapshots_change_nothing(db: Client, stream: str) -> None:
+    """The last command loads SNAPSHOT_EVERY events, the opening and all deposits but its own, and so stores a snapshot.
+
+    Snapshots are in the streams `folded-*`. One with another schema version must be ignored."""
     accounts = Accounts(db)
     accounts.handle(stream, "form 1", lambda account: open_for(account, registered(db, "Ann")))
     for number in range(SNAPSHOT_EVERY):
@@ -163,6 +170,7 @@ def test_the_overview_counts_each_event_once(db: Client, stream: str, tmp_path: 
 
 def test_overviews_that_overlap_count_each_event_once(db: Client, stream: str, tmp_path: Path,
                                                       monkeypatch: pytest.MonkeyPatch) -> None:
+    """The second overview applies the deposit after the first has read its checkpoint, so the first must skip it."""
     first, second = (Overview(db, str(tmp_path / "overview.db")) for _ in range(2))
     db.append(NewEvent(stream, "Opened", '{"owner": "Ann"}'))
     first.update()
@@ -212,6 +220,8 @@ def test_tables_of_an_earlier_form_are_rebuilt(db: Client, stream: str, tmp_path
 
 
 def test_tables_from_another_store_are_rebuilt(db: Client, tmp_path: Path) -> None:
+    """A checkpoint is a position, an @, and the id of a store's history. The server refuses one of a foreign
+    history."""
     stream, overview = opened_with(db, 5), Overview(db, str(tmp_path / "overview.db"))
     overview.update()
     overview.sql.executescript(f"UPDATE accounts SET cents = 9; UPDATE checkpoint SET position = '{2**60}@1'")
@@ -229,6 +239,7 @@ def erasable(db: Client, stream: str) -> str:
 
 @pytest.mark.parametrize("deposits", [1, SNAPSHOT_EVERY])
 def test_a_deleted_account_begins_anew(db: Client, erasable: str, deposits: int) -> None:
+    """With SNAPSHOT_EVERY deposits the account has a snapshot, which must not outlive the erasure."""
     accounts = Accounts(db)
     accounts.handle(erasable, "form 1", lambda account: open_for(account, registered(db, "Ann")))
     for _ in range(deposits):
@@ -243,6 +254,7 @@ def test_a_deleted_account_begins_anew(db: Client, erasable: str, deposits: int)
 
 @pytest.mark.parametrize("versions", [None, [0, 1]])
 def test_the_overview_forgets(db: Client, erasable: str, tmp_path: Path, versions: list[int] | None) -> None:
+    """Erases the whole stream, or its two events by their versions."""
     overview = Overview(db, str(tmp_path / "overview.db"))
 
     def open_with(owner: str, cents: int) -> None:

@@ -10,17 +10,17 @@ Each flight's life goes to the stream of its aircraft, with exact expected versi
     aircraft-unknown-9E-3393                              the data names no aircraft (2,512 flights, all of them
                                                           cancelled): one stream for carrier and flight number
 
-Flights go in the order of their scheduled departure. TIMESTAMP is the scheduled departure for Scheduled and
-Cancelled (the data doesn't say when it was called off), the actual departure for Departed, the actual arrival
-for Arrived, and the departure for Diverted (nothing later is known).
+Each writer sends its flights in the order of their scheduled departure; between writers there is no order. TIMESTAMP is
+the scheduled departure for Scheduled and Cancelled (the data doesn't say when it was called off), the actual departure
+for Departed, the actual arrival for Arrived, and the departure for Diverted (nothing later is known).
 
 An event's id is made from its row, so that a second run stores nothing: the node answers as it did
 the first time. If the connection is lost, what was not answered is simply sent again, for the same reason.
 
-While the events go in, a second connection follows all partitions from 0 (EPSUB * FROM 0) and builds a
-projection: flights and mean arrival delay of each carrier. At the end every stream is read back and compared with
-the data event by event, every partition is read for gaps, and the projection is compared with what the rows say.
-"""
+While the events go in, a second connection follows all partitions from 0 (EPSUB * FROM 0) and builds a projection:
+flights and mean arrival delay of each carrier. At the end every stream is read back and compared with the data event by
+event, every partition is read for gaps, and the projection is compared with what the rows say. A partition is a fixed
+share of the streams, and its sequence numbers their events from 0 without gaps."""
 
 import argparse
 import collections
@@ -147,6 +147,7 @@ HASH_BITS = 0xffff << 46
 
 
 def partition_hash(stream):
+    """Returns the number from which the node takes a stream's partition, modulo the number of partitions."""
     return uuid5_int(PARTITION_KEY_NAMESPACE, stream) >> 46 & 0xffff
 
 
@@ -367,6 +368,8 @@ class Follower:
             return
         if value[0] != b"message":
             return
+        # A push has the subscription's id, a cursor that counts its messages from 0, and the event. EACK acknowledges
+        # up to a cursor, so that the server sends more.
         _, _, cursor, event = value
         if cursor != self.cursor + 1:
             self.gaps.append(f"cursor {cursor} after {self.cursor}")
@@ -420,6 +423,7 @@ class Reader:
             return self.client.call(*words)
 
     def stored_events(self, partitions):
+        """Counts the node's events. EPSEQ returns a partition's last sequence, or null."""
         last = [self.call("EPSEQ", str(partition)) for partition in range(partitions)]
         return sum(0 if value is None else value + 1 for value in last)
 

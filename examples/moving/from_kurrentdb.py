@@ -90,6 +90,8 @@ def with_id(metadata: bytes, event_id: str) -> bytes:
 
 
 def lines(source: KurrentDBClient) -> Iterator[dict[str, object]]:
+    """Yields a line for each visible event. `sierradb append` stores a line with a known `id` only once, and rejects
+    one that wouldn't get its `version`, which counts a stream's events from 0."""
     streams, now = survey(source), time.time()
     whole = set()  # streams that are there from their first event on: their events can say their version
     renumbered = set()

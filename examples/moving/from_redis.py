@@ -89,7 +89,11 @@ def done_up_to(node: redis.Redis, key: bytes) -> dict[bytes, tuple[int, ...]]:
 
 
 def lines(node: redis.Redis, key: bytes, name: str) -> Iterator[dict[str, object]]:
-    """Yields a stream's lines. Then prints the commands that recreate its groups after what they have acknowledged."""
+    """Yields a stream's lines. Then prints the commands that recreate its groups after what they have acknowledged.
+
+    SierraDB's versions count a stream's events from 0, and version N has the entry id `N-1`. So a group that is done
+    with n entries starts after the id of version n - 1. `sierradb append` rejects a line that wouldn't get its
+    `version`."""
     node.set_response_callback("XRANGE", lambda reply, **_: reply)  # a dict would lose names that come twice
     # If nothing was ever deleted, each entry can say which version it must become.
     info: Any = node.xinfo_stream(key)

@@ -1,7 +1,8 @@
 """Connects an application of the eventsourcing library to SierraDB, names its streams, and translates errors.
 
 A stream is called `KIND-NAME{APPLICATION}`. The part in braces is a hash tag, which gives all of the application's
-streams one partition key."""
+streams one partition key. Streams with one key are stored together, in one order. `_sierradb` is a bundled copy of
+SierraDB's client library."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -53,7 +54,9 @@ class Datastore:
 
     @contextmanager
     def errors(self) -> Iterator[None]:
-        """Turns the errors of SierraDB's client into those of the eventsourcing library."""
+        """Turns the errors of SierraDB's client into those of the eventsourcing library.
+
+        A conflict is a failed expected version, and keeps the server's code and text, which a caller may parse."""
         try:
             yield
         except ConflictError as error:
@@ -83,6 +86,7 @@ def escape(name: str) -> str:
 
 
 def translate(error: RefusedError) -> persistence.PersistenceError:
+    """Returns the library's error for a refusal. TLS and PROTOCOL are the client's codes, and the rest the server's."""
     if error.code == "WRONGPASS":
         advice = "Check the user and password in SIERRADB_URL"
         return persistence.OperationalError(f"{error.address} refused the login: {error.text}. {advice}")

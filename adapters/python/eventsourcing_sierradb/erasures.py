@@ -1,7 +1,10 @@
 """Tells projections of erasures, as notifications from the server's deletion log.
 
 That log is the stream `$deletions`. A record of type `Deleted` means that all of a stream's events were erased, and
-`Erased` that some were. The record's type travels in the notification's state, from which the mapper reads it."""
+`Erased` that some were. The record's type travels in the notification's state, from which the mapper reads it.
+
+To erase events is to remove their content for good. A record's metadata lists the affected `streams`, of which only the
+first is looked at. An aggregate's stream is called `aggregate-ID{APPLICATION}`."""
 
 import json
 from collections.abc import Sequence
@@ -30,8 +33,8 @@ class Erased:
 def notification_of(datastore: Datastore, sequence: int, record: Sequence[bytes]) -> Notification | None:
     """Turns a record of the deletion log, given as its type and metadata, into a notification.
 
-    Returns None unless the record erases events of one of this application's aggregates.
-    """
+    `sequence` counts the events of the application's partition from 0, and notification ids count them from 1. Returns
+    None unless the record erases events of one of this application's aggregates."""
     if record[0] not in (b"Erased", b"Deleted"):
         return None
     done = json.loads(record[1])["streams"][0]

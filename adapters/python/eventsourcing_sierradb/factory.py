@@ -1,7 +1,10 @@
 """Builds recorders from an application's environment variables. The eventsourcing library calls this factory.
 
 A recorder is that library's interface to a database. All recorders of one factory share its Datastore, which has the
-client and the application's name."""
+client and the application's name.
+
+SIERRADB_URL has the nodes' URLs, separated by spaces. SIERRADB_PREFIX goes before the application's name, which is part
+of each stream's name. SIERRADB_TIMEOUT is the number of seconds for which a request is retried."""
 
 import math
 from typing import Any, TypeVar
@@ -54,6 +57,7 @@ class SierraDBFactory(InfrastructureFactory[SierraDBTrackingRecorder]):
         return self._construct(SierraDBTrackingRecorder, self.TRACKING_RECORDER_TOPIC, tracking_recorder_class)
 
     def mapper(self, *args: Any, **kwargs: Any) -> Mapper[Any]:
+        """Returns the library's mapper, extended to decode the notifications that tell of erased events."""
         return with_erasures(super().mapper(*args, **kwargs))
 
     def close(self) -> None:

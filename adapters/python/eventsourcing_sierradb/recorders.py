@@ -2,8 +2,9 @@
 
 A recorder is the eventsourcing library's interface to a database. Each aggregate has a stream for its events and one
 for its snapshots. A notification is an event in the application's total order. All streams of an application are in one
-partition, so that order is the partition's sequence, which EPSCAN reads. Tracking records which notifications of
-another application have been processed.
+partition, so that order is the partition's sequence, which EPSCAN reads. The sequence counts all events of the
+partition from 0, so the ids of notifications can have gaps. Tracking records which notifications of another application
+have been processed.
 
 `streams.append` is atomic, and raises IntegrityError unless the numbers of each stream's events ascend. A number is an
 aggregate's version or a notification's id, so that one check refuses both concurrent saves and repeated processing."""
@@ -149,6 +150,11 @@ class SierraDBApplicationRecorder(SierraDBAggregateRecorder, ApplicationRecorder
     def _scan(
         self, start: int | str, end: int | str, count: int, topics: Sequence[str] = (), options: Command = ()
     ) -> Page:
+        """Reads one page of the partition, backwards if `start` is "+". Erased events, whose content is gone, are left
+        out.
+
+        MATCH selects the aggregates' streams. If the topics ask for erasures, it adds `$deletions`, the server's log of
+        them, whose types are Erased and Deleted. EVENT filters by type, and the result is filtered again here."""
         command = ["EPSCAN", self.datastore.partition_key, start, end, "COUNT", count, *options]
         command += ["MATCH", self.datastore.pattern(self.kind)]
         command += ["FIELDS", 6, "partition_sequence", "stream_id", "stream_version", "event_name"]

@@ -5,7 +5,11 @@ they are stored in the metadata. A `version` in this module is always SierraDB's
 from 0.
 
 An append reads the end of each stream, checks that the new numbers are higher, and stores the events with those ends as
-expected versions. A concurrent append therefore makes it fail. A read finds a number by binary search."""
+expected versions. A concurrent append therefore makes it fail. A read finds a number by binary search.
+
+ESCAN reads a range of versions, backwards if it starts at "+" or ends at "-". An erased event keeps its version, but
+has the type ERASED and no metadata. EMAPPEND is atomic, and `datastore.execute` raises IntegrityError if an expected
+version is wrong. A partition sequence counts the events of all streams in the application's partition."""
 
 import json
 import re
@@ -141,7 +145,9 @@ class Reader:
                 start, count = rows[-1][0] + 1, min(2 * count, PAGE_EVENTS)
 
     def backwards(self, start: int | str, count: int, gt: int | None = None) -> Iterator[Event]:
-        """Yields the events from `start` back that have numbers above `gt`. Each number bounds the next page."""
+        """Yields the events from `start` back that have numbers above `gt`.
+
+        Numbers ascend, so at most `number - gt - 1` wanted events lie before an event. That bounds the next page."""
         has_more = True
         while has_more:
             rows, has_more = self._page(start, "-", count)

@@ -23,7 +23,8 @@ class Addresses:
         self._failed_at: dict[str, float] = {}
 
     def look_up(self, host: str) -> Future[list[str]]:
-        """Returns a future of the host's addresses. Concurrent callers share one lookup, but not across a fork."""
+        """Returns a future of the host's addresses. Concurrent callers share one lookup, but not across a fork. An IP
+        address is returned as it is, without a thread."""
         if self._pid == os.getpid() and (not self._lookup.done() or time.monotonic() < self._expires_at):
             return self._lookup
         self._lookup, self._pid = Future(), os.getpid()

@@ -3,7 +3,11 @@
 This file has no protocol logic. Each method starts an operation, a generator that does no I/O but yields effects: send
 commands, call the application's function, sleep, or wait for a future. `run` carries out each effect, and passes its
 result or exception back in. A cancellation isn't passed in, but closes the generator. A worker of a consumer group runs
-as one task for each concurrent handler, and one that renews its leases."""
+as one task for each concurrent handler, and one that renews its leases.
+
+A decision or a handler is a function of the application that reads through a view and returns new events. A version
+counts a stream's events from 0, and a position is an event's place in the global order. A checkpoint is the position up
+to which a projection has read."""
 
 import asyncio
 import contextlib
@@ -52,7 +56,10 @@ class AsyncView:
 
 
 class AsyncClient:
-    """A client that tasks may share, even across event loops. An append whose task is cancelled may still be stored."""
+    """A client that tasks may share, even across event loops. An append whose task is cancelled may still be stored.
+
+    Each request is retried on the next node for `timeout` seconds. With `routes`, it goes straight to the leader of its
+    stream's shard. `options` are redis-py's, for all URLs."""
 
     def __init__(
         self,
@@ -76,7 +83,10 @@ class AsyncClient:
         limit: int | None = None,
         linearizable: bool = True,
     ) -> AsyncIterator[Event]:
-        """Yields the events of a stream, a query or a source such as `$all`, page by page. See Client.read."""
+        """Yields the events of a stream, a query or a source such as `$all`, page by page.
+
+        `after` is exclusive: a version for a stream, and otherwise a position. Unless it is `linearizable`, a read may
+        lack the newest events."""
         cursor = Cursor(source, after, backwards=backwards, limit=limit, linearizable=linearizable)
         while cursor.has_more:
             for event in await self.run(cursor.page(self._session)):
@@ -89,7 +99,10 @@ class AsyncClient:
         unless: Query | None = None,
         key: str | UUID | None = None,
     ) -> Versions:
-        """Stores the events atomically, and returns their versions. See Client.append."""
+        """Stores the events atomically, and returns their versions.
+
+        `expected` has the last version of streams, or None for an empty one. `unless` must match no stored event. `key`
+        is an idempotency key."""
         return await self.run(committing.append(self._session, events, expected or {}, unless, key))
 
     async def decide(
@@ -99,11 +112,14 @@ class AsyncClient:
         *,
         scope: str | None = None,
     ) -> Outcome:
-        """Appends what the function returns, and calls it again after a conflict. See Client.decide."""
+        """Appends what the function returns, and calls it again after a conflict.
+
+        A command with an id takes effect once. Its `scope` is a stream that it appends to, within which the id is
+        unique."""
         return await self.run(deciding.decide(self._session, function, command_id, scope))
 
     async def events_of(self, outcome: Outcome, scope: str) -> list[Event]:
-        """Reads the events that a command has stored. See Client.events_of."""
+        """Reads the events that a command has stored. Raises LookupError if some are no longer stored."""
         return await self.run(recalling.events_of(self._session, outcome.position, scope))
 
     async def follow(self, stream: str, after: int | None = None, *, stop: Stop | None = None) -> AsyncIterator[Event]:
@@ -127,7 +143,10 @@ class AsyncClient:
         whole_transactions: bool = False,
         stop: Stop | None = None,
     ) -> AsyncIterator[Batch]:
-        """Yields batches of the events of a source such as `$all` after a checkpoint. See Client.project."""
+        """Yields batches of the events of a source such as `$all` after a checkpoint.
+
+        Without `follow`, it ends once it has caught up. With `erasures`, batches also tell which events have lost their
+        content. Operators see the lag of a projection that has a `name`."""
         projection = Projection(
             self._session, key, after, ProjectOptions(follow, erasures, name, whole_transactions, stop)
         )
@@ -149,7 +168,10 @@ class AsyncClient:
         correlate: bool = False,
         stop: Stop | None = None,
     ) -> None:
-        """Calls the handler for a consumer group's events, and commits what it returns. See Client.work."""
+        """Calls the handler for a consumer group's events, and commits what it returns.
+
+        If the handler raises, the event is retried later. Without `follow`, the call returns when no event is ready. A
+        fetch takes `batch` events for each idle handler. With `correlate`, new events name their cause."""
         options = WorkOptions(follow, batch, concurrency, handler_timeout, correlate, stop)
         await self._work(Worker(self._session, group, handler, options))
 
@@ -191,9 +213,9 @@ class AsyncClient:
         await self.run(self._session.ping())
 
     async def shutdown(self, timeout: float = 10) -> bool:
-        """Stops all workers and projections, waits for them, and closes the client. See Client.shutdown.
+        """Stops all workers and projections, waits for them, and closes the client.
 
-        A handler that hasn't finished within `timeout` seconds is cancelled."""
+        A handler that hasn't finished within `timeout` seconds is cancelled, and the result is then False."""
         try:
             return await self.run(self._session.loops.shut_down(timeout))
         finally:
@@ -236,6 +258,8 @@ class AsyncClient:
         return await wait_for(effect.future, effect.seconds)
 
     async def _call(self, call: Call) -> Any:
+        """Calls the application's function. For a worker's handler, which `is_isolated`, a stray BaseException becomes
+        a RuntimeError, so that it fails only that event. An exit or the task's own cancellation passes."""
         try:
             value = call.function(AsyncView(self, call.decision), *call.arguments)
             async with asyncio.timeout(call.seconds):
@@ -250,7 +274,10 @@ class AsyncClient:
             raise
 
     async def _work(self, worker: Worker) -> None:
-        """Runs a worker's tasks. The calling task ends the worker, so that its cancellation releases the events."""
+        """Runs a worker's tasks. The calling task ends the worker, so that its cancellation releases the events.
+
+        `keep` renews the leases, and each `serve` handles one event at a time. `finish` waits for the end and calls
+        `resign`, which releases the events that are left."""
         operations = [worker.keep(), *(worker.serve() for _ in range(worker.options.concurrency))]
         tasks = [asyncio.create_task(self.run(operation)) for operation in operations]
         try:

@@ -3,7 +3,8 @@
 A Send is one try of a pipeline on one node. It either has a connection to itself, or goes on a lane: a pipelined
 connection that many calls share. The caller limits the number of connections, and a lane keeps a Seat, its slot within
 that limit, until it ends. A connection belongs to the event loop that opened it, so there is a pool for each loop and
-node.
+node. A lane's key stands for the reads or the commits of one shard. A Send's `then` makes a second pipeline from the
+first one's replies, for the same connection.
 
 An unshared connection is closed if its exchange fails or is cancelled, so no unread reply reaches the next call. A
 failure to connect raises NotSentError, which tells the session that the commands have had no effect."""
@@ -191,7 +192,7 @@ async def send_alone(send: Send, pool: Pool) -> list[Any]:
 
 
 def drop(connection: Any) -> None:
-    """Closes a connection without waiting, as a timer must."""
+    """Closes a connection without waiting, as a timer must. redis-py has only private means for that."""
     connection._close()
     connection._reader = None
 
@@ -235,7 +236,10 @@ async def connect(node: Node) -> Any:
 
 
 async def connect_to(node: Node, address: str, reached: list[bool]) -> Any:
-    """Connects to one address and selects linearizable reads. `reached` gets an item once the socket is connected."""
+    """Connects to one address and selects linearizable reads. `reached` gets an item once the socket is connected.
+
+    redis-py's private `_connection_arguments` is overridden meanwhile, so that it connects to this address but checks
+    the certificate against the host's name."""
 
     async def greet(connection: Any) -> None:
         reached.append(True)

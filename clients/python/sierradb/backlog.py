@@ -15,7 +15,10 @@ from .groups import Delivery
 
 @dataclass(slots=True, eq=False)
 class Held:
-    """One delivery. Events with the same key run one after the other."""
+    """One delivery. Events with the same key run one after the other.
+
+    `delivery` has the event. Until `leased_until`, the server gives it to no other worker. Times are monotonic seconds.
+    """
 
     delivery: Delivery
     key: Hashable

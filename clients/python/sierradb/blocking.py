@@ -5,7 +5,9 @@ commands, call the application's function, sleep, or wait for a future. `run` ca
 result or exception back in.
 
 A version counts a stream's events from 0, and a position is an event's place in the global order. A decision is a
-function of the application that reads through a View and returns new events."""
+function of the application that reads through a View and returns new events. A bucket is a shard of the store, with a
+leader of its own. A checkpoint is the position up to which a projection has read. To erase an event is to remove its
+content for good, and to trim a stream is to drop its oldest events."""
 
 import threading
 import time
@@ -50,7 +52,9 @@ class View:
     def fold(
         self, source: str | Query, initial: T, evolve: Callable[[T, Event], T], snapshots: Snapshots | None = None
     ) -> T:
-        """Applies `evolve` to a copy of `initial` and each event. Raises LookupError if the stream is trimmed."""
+        """Applies `evolve` to a copy of `initial` and each event. Raises LookupError if the stream is trimmed.
+
+        With `snapshots`, the state is cached in a second stream, from which later folds start."""
         return self._client.run(folding.fold(self._decision, source, initial, evolve, snapshots))
 
 
@@ -85,8 +89,9 @@ class Client:
     ) -> Iterator[Event]:
         """Yields the events of a stream, `$all`, `$ce-NAME`, `$et-TYPE`, `$tag-TAG` or a query, page by page.
 
-        `after` is a version for a stream, and otherwise a position. It is exclusive in either direction. Unless it is
-        `linearizable`, a read may lack the newest events, but needs no quorum."""
+        The `$` sources have all events, or those of one category of streams, one type or one tag. `after` is a version
+        for a stream, and otherwise a position. It is exclusive in either direction. Unless it is `linearizable`, a read
+        may lack the newest events, but needs no quorum."""
         cursor = Cursor(source, after, backwards=backwards, limit=limit, linearizable=linearizable)
         while cursor.has_more:
             yield from self.run(cursor.page(self._session))
@@ -147,7 +152,8 @@ class Client:
 
         Without `follow`, it ends once it has caught up. Raises RestoredError if the store no longer has all that lies
         before the checkpoint. Operators see the lag of a projection that has a `name`. With "now" as its checkpoint, it
-        begins after the newest event."""
+        begins after the newest event. With `erasures`, batches also tell which events have lost their content. With
+        `whole_transactions`, they end between transactions where that is possible."""
         projection = Projection(
             self._session, key, after, ProjectOptions(follow, erasures, name, whole_transactions, stop)
         )
@@ -198,7 +204,7 @@ class Client:
         return worker.done
 
     def cancel(self, stream: str) -> bool:
-        """Cancels the stream's schedule. Returns False if there is none, as when it has already fired."""
+        """Cancels the stream's scheduled event. Returns False if there is none, as when it has already fired."""
         return self.run(committing.cancel(self._session, stream))
 
     def erase(self, stream: str, versions: Iterable[int] | None = None) -> Erased:
@@ -266,6 +272,7 @@ class Client:
             try:
                 return effect.function(View(self, effect.decision), *effect.arguments)
             except BaseException as error:
+                # A worker's handler `is_isolated`: what it raises must fail only its event, unless a signal caused it.
                 is_main = threading.current_thread() is threading.main_thread()  # only that thread gets signals
                 is_signal = is_main and isinstance(error, KeyboardInterrupt | SystemExit)
                 if effect.is_isolated and not isinstance(error, Exception) and not is_signal:

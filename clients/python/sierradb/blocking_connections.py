@@ -2,7 +2,8 @@
 
 A Send is one try of a pipeline on one node, which must end by its time `until`. It has a connection to itself, and the
 session limits how many run at a time. A failure to connect raises NotSentError, which tells the session that the
-commands have had no effect. A timer closes the connections that have been idle for too long.
+commands have had no effect. A Send's `then` makes a second pipeline from the first one's replies, for the same
+connection. A timer closes the connections that have been idle for too long.
 
 redis-py's own pool isn't used: it has no deadline, and older versions take a lock that a signal handler can't."""
 
@@ -89,6 +90,7 @@ class Connections:
         idle.append(connection)
         if self._is_closed:
             self.close()
+        # No timer is pending in this process. A connection's `pid` is that of the process that made it.
         elif self._timer_pid != connection.pid:
             self._set_timer()
         return replies
@@ -182,7 +184,10 @@ def failure_of_lookup(node: Node, error: OSError) -> redis.ConnectionError:
 
 
 def connect_to(node: Node, address: str, until: float, reached: list[bool]) -> Any:
-    """Connects to one address and sets the connection up. `reached` gets an item once TCP is connected."""
+    """Connects to one address and sets the connection up. `reached` gets an item once TCP is connected.
+
+    Two private parts of redis-py are replaced: `_sock`, to enforce the deadline, and `_wrap_socket_with_ssl`, to check
+    the certificate against the host's name."""
 
     def greet(connection: Any) -> None:
         reached.append(True)

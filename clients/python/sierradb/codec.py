@@ -21,6 +21,7 @@ from .reading import logger
 E = TypeVar("E")
 S = TypeVar("S")
 Upcaster = Callable[[Any], Any]
+# The library itself appends events of these types. The server's own types begin with $.
 SYSTEM_TYPES = {"ScheduleCancelled", "CommandHandled"}
 WARNINGS_MAX = 1000
 
@@ -125,7 +126,8 @@ class Codec(Generic[E]):
     def decode(self, event: Event, *classes: type[E]) -> E | None:
         """Returns the event's value, or None for an unknown type such as `$erased`.
 
-        If `classes` are given, all other types give None too."""
+        If `classes` are given, all other types give None too. An unknown type gets a warning only in a read of one
+        stream, since a read of many streams also meets other applications' events."""
         schema = self._schema_for(event)
         if schema is None and not classes and event.is_of_single_stream and self._is_unknown(event):
             self._warn_once(f"the unknown type {event.type} is skipped: name it in Codec.alias or Codec.ignore")
@@ -164,6 +166,7 @@ class Codec(Generic[E]):
         return load(schema.kind, {} if plain is None else plain)
 
     def _read_back(self, value: E, plain: Any, schema: Schema, version: int) -> None:
+        """Raises TypeError unless the JSON decodes to `value` again. `find_loss` returns the path of a difference."""
         name = type(value).__name__
         try:
             back = self._upcast_and_load(schema, json.loads(to_bytes(plain) or "{}"), version)
@@ -180,6 +183,7 @@ class Codec(Generic[E]):
         A stated version that some class of the codec has is taken for a copy from another event, and is replaced. Any
         other value is the application's own data, and is never overwritten."""
         stated = metadata.get("schema_version", 1)
+        # Only a codec that doesn't read back keeps such a value, and only when it writes version 1.
         if stated != version and stated not in range(1, max(one.newest for one in self._schemas.values()) + 1):
             if version == 1 and not self._reads_back:
                 return metadata

@@ -6,7 +6,8 @@ library calls the older path.
 
 A guard is a stream's expected version, a query without a newer match, a consumer's ticket for the delivery that it
 acknowledges, or a token. The server returns a token with a read, and accepts it only if nothing has been erased since.
-"""
+A position is an event's place in the global order. A partition key is shared by the streams that are stored together,
+such as those with the same hash tag, the part of a name in braces."""
 
 import os
 import re
@@ -39,7 +40,11 @@ class Condition(NamedTuple):
 
 @dataclass(slots=True)
 class Commit:
-    """One commit, through all copies that are sent of it. A commit without events only checks its guards."""
+    """One commit, through all copies that are sent of it. A commit without events only checks its guards.
+
+    `expected` has each stream's last version, or None if it must be empty. The server records a `command`'s id, and
+    reports a later commit with that id as a repeat. If the application chose the `key`, the option COMPAT makes the
+    server also look for events that the older path stored with it. Without `retries`, there is one try."""
 
     events: Sequence[NewEvent] = ()
     expected: Mapping[str, int | None] = field(default_factory=dict)
@@ -53,7 +58,7 @@ class Commit:
     is_in_doubt: bool = False  # a copy of it is unanswered, and may still arrive
 
     def send(self, session: Session, deadline: float | None) -> Operation[tuple[Versions, bool]]:
-        """Returns the versions, and whether the command is a repeat."""
+        """Returns the versions, and whether the command is a repeat. Raises UnsupportedError if ECOMMIT is lacking."""
         guards = self._guards()
         words: list[Word] = ["ECOMMIT", "REQUEST", self.key, *("COMPAT",) * self.is_callers_key]
         if self.command:
@@ -61,6 +66,7 @@ class Commit:
         for _, clause in guards:
             words += clause
         for event in self.events:
+            # The options begin with the word "payload", but ECOMMIT takes the payload without a name.
             words += "EVENT", event.stream, event.type, *event.options()[1:]
         try:
             [reply] = yield from session.request(
@@ -77,6 +83,7 @@ class Commit:
         except ConflictError as error:
             describe(error, [source for source, _ in guards])
             raise
+        # The reply is a flat map: outcome, its value, versions, their list, position, its value.
         versions = Versions(reply[3])
         versions.position = int(reply[5] or 0)
         return versions, reply[1] == b"repeat"
@@ -92,6 +99,7 @@ class Commit:
                 pass
             except RefusedError as error:
                 raise older.refusal_as_before(error, self.events, self.expected) from None
+        # A ticket is the entry's id, an @, and more. The older path acknowledges by the bare id.
         more = [("XACK", *self.ack[:2], self.ack[2].partition(b"@")[0])] if self.ack else []
         conditions = [(query, after) for query, after, _ in self.conditions]
         return (
@@ -118,6 +126,7 @@ class Commit:
         return is_lasting or not (self.events and self.is_in_doubt)
 
     def _traffic(self, words: Command) -> Traffic:
+        """Names the commit's streams, by which the session decides whether it may share a pipelined connection."""
         def streams() -> list[str]:
             own = [event.stream for event in self.events] + [query.key for query, _, _ in self.conditions]
             return [*own, *self.expected, *self.tokens, *(part[0] for part in (self.command, self.ack) if part)]
@@ -197,7 +206,8 @@ def send_append(session: Session, commit: Commit, key: str | UUID | None) -> Ope
 def cancel(session: Session, stream: str) -> Operation[bool]:
     """Cancels a stream's scheduled event, and returns False if there is none.
 
-    Any append ends a schedule. The expected version decides between this append and the scheduled event."""
+    A schedule waits only while it is its stream's last event, so any append ends it. The expected version decides
+    between this append and the scheduled event."""
     while True:
         last = yield from Cursor(stream, backwards=True, limit=1).rest(session)
         if not last or last[0].type != "$scheduled":

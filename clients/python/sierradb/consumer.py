@@ -2,7 +2,8 @@
 
 A delivered event is pending under the worker's name for a lease. Its ticket identifies that one delivery, so a late
 request can't affect another worker's. An older server has no tickets, and takes the bare id. To give an event back is
-to release it without counting the delivery, and to park it is to make it a dead letter.
+to release it without counting the delivery, and to park it is to make it a dead letter. XNACK's mode SILENT gives back,
+FAIL counts the delivery, and FATAL parks.
 
 A request whose reply is lost can leave events pending under the worker's name that the worker doesn't hold. These are
 called strays. The next fetch searches for them and gives them back, so that they needn't wait for their lease to end.
@@ -24,9 +25,10 @@ from .model import Group, Word, milliseconds
 from .reading import ALL_FIELDS, BLOCK_MS, PAGE_EVENTS
 from .session import Session
 
-# The time limit of a search for strays, which only saves the wait for their lease. A bucket that is down must not hold
-# up the others.
+# The time limit of a search for strays, which only saves the wait for their lease. A group may span several buckets
+# (shards), and one that is down must not hold up the others.
 SEARCH_S = 2.0
+# These two are the server's limits for XNACK.
 REASON_MAX = 255
 DELAY_MAX = timedelta(days=7)
 
@@ -43,7 +45,9 @@ class Consumer:
     def fetch(self, count: int, held: set[bytes], *, blocks: bool) -> Operation[list[Delivery] | None]:
         """Takes up to `count` events. Returns None if the caller should fetch again, as after strays were given back.
 
-        `held` has the ids of the events that the worker already holds."""
+        `held` has the ids of the events that the worker already holds. With ALL_FIELDS, the server returns tickets; if
+        it refuses that option, the session stops offering it for a while. A fetch that `blocks` skips a search for
+        strays that fails."""
         feature = "tickets" if self._session.offers("tickets") else None
         words = ("GROUP", self._group.name, self._name, "COUNT", count, *(("BLOCK", BLOCK_MS) * blocks))
         command = ("XREADGROUP", *words, *(ALL_FIELDS if feature else ()), "STREAMS", self._group.key, ">")
@@ -91,7 +95,8 @@ class Consumer:
         return bool((yield from self._session.ask("XACK", *self._place, delivery.ticket)))
 
     def fail(self, delivery: Delivery, failure: BaseException, deadline: float | None = None) -> Operation[None]:
-        """Releases an event as its handler's exception asks."""
+        """Releases an event: RetryLater delays it uncounted, Park parks it, and any other exception counts as
+        failed."""
         if isinstance(failure, RetryLater):
             if failure.delay > DELAY_MAX:
                 self._session.warn_once(f"{self._group.name} postpones events by 7 days, the longest delay there is")
@@ -119,6 +124,7 @@ class Consumer:
         self.may_have_strays = True
 
     def _ask(self, *words: Word, **options: Any) -> Operation[Any]:
+        """Sends a command outside the limit of connections, so that no renewal waits behind the application's calls."""
         return self._session.ask(*words, is_pooled=False, retries=self._goes_on, **options)
 
 

@@ -7,7 +7,10 @@ A command is one call of `decide`: it reads sources (streams or queries), append
 3. While a source is marked, new commands wait for their turn too, before they read it.
 
 So commands without a conflict run side by side. Turns only save tries, since the server checks each append. A command
-therefore takes at most one, and stops waiting if its queue stands still, as it does for a command within a command."""
+therefore takes at most one, and stops waiting if its queue stands still, as it does for a command within a command.
+
+A Seat joins the fair semaphore of a key, which exists in `Queues.by_key` only while somebody holds it. A mark is a seat
+in a semaphore without a limit, and a turn is the only seat of another one."""
 
 import math
 import time
@@ -16,6 +19,7 @@ from collections.abc import Hashable
 from .effects import Operation
 from .queues import Queues, Seat
 
+# A command stops waiting if its queue admits no waiter for this long. `admitted` counts those admissions.
 STALL_S = 1.0
 
 

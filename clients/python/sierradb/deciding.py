@@ -1,12 +1,14 @@
 """Runs `Client.decide`: calls the application's function, commits its events, and repeats both after a conflict.
 
-The commit is guarded by all that the function has read (see decision.py). If the function stores nothing or raises an
-exception, its reads are confirmed first, so that no refusal rests on stale data. Tries are separated by random pauses
-of growing length, and share one deadline.
+The commit is guarded by all that the function has read: the Decision records those reads, and the server refuses the
+commit with a conflict if one is outdated. If the function stores nothing or raises an exception, its reads are
+confirmed first, so that no refusal rests on stale data. Tries are separated by random pauses of growing length, and
+share one deadline.
 
 A command with an id takes effect at most once. With a scope, a stream within which the id is unique, the server records
 the id. Without one, the commit also appends to a marker, a stream that is named after the id and must have been empty.
-The older path is the way of committing on servers that lack ECOMMIT."""
+The older path is the way of committing on servers that lack ECOMMIT. A request key is a commit's idempotency key: the
+server refuses other events under a stored one with EXISTS."""
 
 import hashlib
 import random
@@ -26,12 +28,15 @@ from .keys import beside, is_too_long
 from .model import NewEvent, Outcome
 from .session import PAUSE_S_MAX, Session, pause
 
+# A longer id is hashed, so that the marker's name stays within the limit for a stream's name.
 MARKED_ID_MAX = 64
 FIRST_PAUSE_S = 0.001
 
 
 def marker_of(command_id: str, near: str | None) -> str:
-    """Returns the name of a command's marker, with the partition key of `near`: its scope, or else its first read."""
+    """Returns the name of a command's marker, with the partition key of `near`: its scope, or else its first read.
+
+    Streams with the same partition key are in one shard, so the marker then adds no shard to the transaction."""
     name = quote(command_id, safe=":/@")
     name = "command-" + (name if len(name) <= MARKED_ID_MAX else hashlib.sha256(name.encode()).hexdigest())
     return beside(near, name) if near else name
@@ -56,7 +61,11 @@ def decide(
 def try_until_done(
     session: Session, function: Callable[..., Any], command_id: str | None, scope: str | None
 ) -> Operation[Outcome]:
-    """Repeats the function until a try ends without a conflict, or until the deadline that all tries share."""
+    """Repeats the function until a try ends without a conflict, or until the deadline that all tries share.
+
+    A try that stores nothing is repeated even after the deadline. The Decision drops such a try's guards after five
+    conflicts, when its reads are linearizable. The Contention lets this client's commands take turns on a busy stream.
+    """
     deadline = session.deadline()
     contention = Contention(session.queues(), deadline)
     decision = Decision(session, deadline, contention, has_older_path=scope is None)
@@ -109,6 +118,7 @@ class Submission:
             else:
                 outcome = yield from (self._store if events else self._confirm)(commit, marker)
         except ConflictError as conflict:
+            # A copy whose reply was lost can still be stored, unless this conflict is sure to last.
             self.is_in_doubt |= not commit.is_ended_by(conflict)
             is_repeat = conflict.source == marker if self._scope else (yield from self._is_marked(marker))
             return Outcome([], [], is_repeat=True) if is_repeat else conflict
@@ -173,7 +183,9 @@ class Submission:
             raise UnknownOutcomeError("A delayed copy of an earlier try may have taken effect") from error
 
     def _confirm(self, commit: Commit, marker: str | None) -> Operation[Outcome]:
-        """Checks the guards of a try that stores nothing, and whether its marker shows it to be a repeat."""
+        """Checks the guards of a try that stores nothing, and whether its marker shows it to be a repeat.
+
+        The older path can't check guards without events, so it forces another try if a read may have been stale."""
         decision = self._decision
         if not decision.is_older and (commit.expected or commit.conditions):
             try:
@@ -185,6 +197,7 @@ class Submission:
         return Outcome([], [], (yield from self._is_marked(marker)))
 
     def _is_marked(self, marker: str | None) -> Operation[bool]:
+        """Tells whether the marker has an event. ESVER returns a stream's last version, or null."""
         if marker is None:
             return False
         return (

@@ -3,7 +3,10 @@
 A stream that was read must still have the same last version, and a query must have no newer match. Each read also
 yields a token, by which the server checks that nothing of it has been erased since. Because the commit checks all this,
 a command's first try may read stale data; the tries after a conflict read linearizably. The older path, for servers
-that lack ECOMMIT, has no tokens and always reads linearizably."""
+that lack ECOMMIT, has no tokens and always reads linearizably.
+
+A version counts a stream's events from 0, and a position is an event's place in the global order. A query selects
+events among the streams of one partition key. A trim drops a stream's oldest events."""
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, NamedTuple
@@ -26,7 +29,8 @@ class Read(NamedTuple):
     """The events of one source, which may have been read in several tries.
 
     `last` is the version or position up to which all were read. `state` is the newest read's first reply, with the
-    source's bounds, and `token` is from the oldest read. The older path has neither."""
+    source's bounds, and `token` is from the oldest read. The older path has neither. The bounds are `first` and `last`,
+    which are versions, and `start`, which is "trimmed" after a trim."""
 
     events: list[Event]
     last: int | None
@@ -92,7 +96,8 @@ class Decision:
         return list(events)
 
     def read_guarded(self, source: str | Query, after: int | None) -> Operation[Read]:
-        """Reads a source and records its guards. If a stream is read twice, the first read's version is expected."""
+        """Reads a source and records its guards. The first source of a try is kept as `first`, for naming a command's
+        marker. If a stream is read twice, the first read's version is expected."""
         if isinstance(source, str) and source.startswith("$"):
             raise ValueError(f"no append can be conditional on {source}: read a stream or a Query")
         self.first = self.first or (source if isinstance(source, str) else source.key)
@@ -118,6 +123,9 @@ class Decision:
                 self._tokens[stream] = min(known, token, key=lambda one: int(one.partition(b"@")[0]))
 
     def _read_in_turn(self, source: str | Query, after: int | None) -> Operation[Read]:
+        """Reads a source, after waiting for this command's turn if the source is contended.
+
+        The read itself may show that it is contended. If the command must wait then, it reads on afterwards."""
         contention, name = self._contention, source if isinstance(source, str) else (source.key, *source.words())
         if contention and contention.needs_turn(name):
             yield from contention.take_turn(name)
@@ -153,6 +161,7 @@ class Decision:
         self.may_be_stale |= not is_fresh
         if not earlier:
             return Read(events, cursor.last, cursor.state, cursor.state.get(b"token"))
+        # Events that were trimmed since the earlier read are dropped.
         first = cursor.state.get(b"first", 0)
         return Read(
             [one for one in earlier.events if one.version >= first] + events, cursor.last, cursor.state, earlier.token

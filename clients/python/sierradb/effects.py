@@ -21,7 +21,7 @@ Operation: TypeAlias = Generator[Effect, Any, T]
 
 @dataclass(frozen=True, eq=False)
 class Node:
-    """An address, and redis-py's options for it."""
+    """A server's host and port, redis-py's options for it, and the cache of its host's IP addresses."""
 
     address: str
     options: dict[str, Any]

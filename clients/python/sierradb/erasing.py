@@ -2,7 +2,11 @@
 
 An erasure returns a receipt: the number of its entry in the log of its bucket, the shard that has the stream. The
 receipt is 0 if there is nothing to wait for, and None if the server gives none. EERASED reports the entry up to which
-erased content is gone, so waiting means polling until that entry reaches the receipt."""
+erased content is gone, so waiting means polling until that entry reaches the receipt.
+
+A fold's snapshots are cached states in a second stream of the same partition, so one receipt can cover both. A
+partition is a fixed part of a bucket, and its deletion log records each erasure and trim. A trim drops a stream's
+oldest events."""
 
 import contextlib
 import json
@@ -59,7 +63,7 @@ def erase_page(session: Session, stream: str, versions: list[int] | None) -> Ope
     """Erases some versions, or else the whole stream, in one request.
 
     If the server can tell the stream's end, the request names only existing events, so a late copy erases no newer one.
-    """
+    Otherwise `older.erase` sends DEL or XDEL, which give no receipt."""
     try:
         end = yield from next_version(session, stream)
     except RefusedError as error:
@@ -80,6 +84,7 @@ def erase_page(session: Session, stream: str, versions: list[int] | None) -> Ope
 def next_version(session: Session, stream: str) -> Operation[int | None]:
     """Returns the version of the stream's next event, counting trimmed ones, or None if the server is too old."""
     try:
+        # STATE adds the stream's `first` and `last` version. Without events, `first` is the next version.
         words = "ESCAN", stream, "+", "-", "STATE", "COUNT", 0
         state = as_map((yield from session.ask(*words, stream=stream, feature="erasures")))
     except RefusedError as error:
@@ -134,7 +139,10 @@ def wait_until_gone(
 
 
 def last_erasure(session: Session, partition: int) -> Operation[int]:
-    """Returns the log entry of the partition's last erasure, or 0. Trims have no deadline, so they are skipped."""
+    """Returns the log entry of the partition's last erasure, or 0.
+
+    The types Erased and Deleted are erasures of some events and of a whole stream. Trims are skipped, because the
+    server promises no time by which trimmed events leave the disk."""
     end: bytes | str = "+"
     while entries := (yield from session.ask("XREVRANGE", f"$deletions-{partition}", end, "-", "COUNT", 100)):
         for _, flat in entries:

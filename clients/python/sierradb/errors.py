@@ -13,8 +13,10 @@ class Error(Exception):
 class ConflictError(Error):
     """A stream isn't at the expected version, or a condition has a match. Nothing was stored.
 
-    A server before 0.5.0 reports none of the fields. `is_final` matters for `append`: if it is False, a copy of the
-    request is still unanswered, and will be stored if its conditions hold again when it arrives."""
+    `kind` names what has failed: a stream's version, a query with a match at a position of the global order, a read of
+    something that is erased by now, or a worker's ticket for its delivery. A server before 0.5.0 reports none of the
+    fields. `is_final` matters for `append`: if it is False, a copy of the request is still unanswered, and will be
+    stored if its conditions hold again when it arrives."""
 
     kind: str | None = None  # "version", "position", "erased" or "ticket"
     source: Any = None  # the stream or the Query
@@ -50,7 +52,9 @@ class RestoredError(RefusedError):
 
     @property
     def position(self) -> int:
-        """The position at or before which the read model must be rebuilt. 0 is the start."""
+        """The position in the global order at or before which the read model must be rebuilt. 0 is the start.
+
+        The server's text begins with that number."""
         return int(self.text.partition(" ")[0])
 
 

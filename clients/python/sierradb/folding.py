@@ -4,7 +4,11 @@ The snapshots are events of a second stream. Each one records its schema, the la
 of its read, which the server accepts only while nothing of the stream has been erased since. The newest snapshot is
 used only if that event is still the same and the server accepts the token; otherwise the fold starts from the first
 event. The commit that stores a snapshot is guarded by the same token, so no snapshot is stored of content that is
-already erased."""
+already erased.
+
+A Decision does the reading, and turns each read into guards of the application's commit. `is_older` means that the
+server has no tokens, so snapshots are off. A read's `state` has the stream's `first` version, and `start`, which is
+"trimmed" if its oldest events were dropped."""
 
 import contextlib
 import copy
@@ -62,7 +66,8 @@ class Cache:
     def is_of_other_fold(self, stated: object, stored: object) -> bool:
         """Tells whether a different fold has stored a snapshot, which has the identity `stated` and the JSON `stored`.
 
-        A snapshot from another language or an older library is judged only by its shape."""
+        A snapshot from another language or an older library is judged only by its shape: an object needs all keys of
+        the initial state, and a list or an object must not stand for another type."""
         if (own := self.identity()) is None:
             return False
         if isinstance(stated, str) and stated.startswith(LANGUAGE):
@@ -85,7 +90,8 @@ def outline_of(code: CodeType) -> tuple[object, ...]:
 def snapshots_of(stream: str) -> str | None:
     """Returns the name of the stream that holds this stream's snapshots, or None if that name is too long.
 
-    Both streams have the same partition key, so an erasure's receipt covers both."""
+    The prefix in braces gives it the stream's partition key. Both are then in one log, so waiting for the later of
+    their erasures to leave the disk covers both."""
     name = f"{{{key_of(stream)}}}folded-{bare_name(stream)}"
     return None if is_too_long(name) else name
 
@@ -151,6 +157,7 @@ def read_behind(decision: Decision, stream: str, made: dict[str, Any]) -> Operat
         return None
     if "position" in made and made["position"] != str(read.events[0].position):
         return None
+    # A commit without events only checks the token, and raises a conflict if something was erased.
     yield from Commit(tokens={stream: token.encode()}).send(decision.session, decision.deadline)
     return read._replace(events=read.events[1:])
 

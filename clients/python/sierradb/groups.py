@@ -1,7 +1,11 @@
-"""Creates a consumer group or applies its settings, and decodes the events that the group delivers.
+"""Creates or configures a consumer group, and decodes the events that the group delivers.
 
 A worker calls `create` before its first fetch. A group's order and filter are fixed at its creation, so a difference
-there is only logged. The events arrive as rows of fields or, from an older server, as plain Redis entries."""
+there is only logged. The events arrive as rows of fields or, from an older server, as plain Redis entries.
+
+A group's key is one stream, or begins with `$` and spans many, as `$all` does. Such a group is stored in parts, one in
+each bucket (shard). A row has the columns version, position, type, payload, metadata, tags, id and timestamp, and then
+the stream's name, its partition key and the due time."""
 
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -14,11 +18,15 @@ from .nodes import as_map
 from .reading import logger
 from .session import Session
 
+# XGROUP CONFIG's names for the four numbers in `Group.settings()`, in the same order.
 SETTINGS = b"lease", b"max-deliveries", b"backoff-first", b"backoff-max"
 
 
 class DeliveredEvent(Event):
-    """An event from a group. A plain Redis entry's fields `payload`, `metadata` and `tags` become the event's."""
+    """An event from a group. A plain Redis entry's fields `payload`, `metadata` and `tags` become the event's.
+
+    An event has the type `$entry` if a Redis client appended it without a type. Its stored payload then encodes all its
+    fields. `strings` has their names and values if the server has sent them as an entry, and is otherwise None."""
 
     __slots__ = "_deliveries", "_strings"
 
@@ -59,20 +67,25 @@ class Delivery(NamedTuple):
 
 def delivery_of(key: str, reply: list[Any]) -> Delivery:
     """Decodes one element of XREADGROUP's reply. Without the option FIELDS, it is a pair of an id and strings."""
+    # `older.delivered` turns the pair into a row, the stream's name and the entry's own strings.
     if len(reply) == 2:
         return Delivery(reply[0], DeliveredEvent(*older.delivered(key, *reply)))
+    # The element is a ticket, the count of deliveries, and a row. Under a `$` key, the row names the stream.
     return Delivery(reply[0], DeliveredEvent(reply[2], None if key.startswith("$") else key, None, reply[1]))
 
 
 class Terms(NamedTuple):
-    """What a worker must know of its group as the server has it."""
+    """What a worker must know of its group as the server has it.
+
+    A delivered event stays with the worker for `lease_s` without a renewal. `is_by_stream` means that the group orders
+    the events of each stream, and not those of all streams with one partition key."""
 
     lease_s: float
     is_by_stream: bool
 
 
 def create(session: Session, group: Group, retries: Callable[[], bool]) -> Operation[Terms]:
-    """Creates the group, or else applies its settings and logs what differs."""
+    """Creates the group. An existing one gets the settings, with a log of the changes, only if `applies_settings`."""
     place, settings = (group.key, group.name), group.settings()
     words = ("$" if group.skips_history else 0, "MKSTREAM", *(("ORDER", "STREAM") if group.order_by_stream else ()))
     try:
@@ -93,5 +106,6 @@ def create(session: Session, group: Group, retries: Callable[[], bool]) -> Opera
         yield from session.ask("XGROUP", "CONFIG", *place, *settings, retries=retries)
     if group.applies_settings and changes:
         logger.warning("%s on %s changes %s", group.name, group.key, ", ".join(changes))
+    # The server reports 0 for a group without a lease of its own. The worker then assumes the lease that it was given.
     lease_s = found[b"lease"] / 1000 if found[b"lease"] and not group.applies_settings else group.lease.total_seconds()
     return Terms(lease_s, found[b"order"] == b"stream")

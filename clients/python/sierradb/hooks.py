@@ -15,15 +15,17 @@ class Hooks:
     def metadata(self) -> Mapping[str, Any]:
         """Returns metadata for each new event, such as a `traceparent`.
 
-        An append with the caller's `key` gets none, because its repeat must have the same content."""
+        An append with the caller's idempotency `key` gets none, because its repeat must have the same content."""
         return {}
 
     def calling(self, method: str, stream: str | None) -> AbstractContextManager[object]:
-        """Encloses a `decide` or an `append` with all its tries. The stream is the scope, or the first event's."""
+        """Encloses a `decide` or an `append` with all its tries.
+
+        The stream is that within which the command's id is unique, or that of an append's first event, or None."""
         return contextlib.nullcontext()
 
     def handling(self, event: Event) -> AbstractContextManager[object]:
-        """Encloses a handler and its commit."""
+        """Encloses a worker's call of its handler for this event, and the commit of the result."""
         return contextlib.nullcontext()
 
     def on_request(self, command: str, address: str, seconds: float, error: str | None) -> None:

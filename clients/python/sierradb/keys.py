@@ -1,7 +1,8 @@
 """Derives partition keys from the names of streams, exactly as the server does.
 
 A name of the form `{UUID}name` states its key. Any other name's key is the version 5 UUID of its hash tag, the text in
-its first braces, or of the whole name if it has no tag. Sixteen bits of the key select the partition."""
+its first braces, or of the whole name if it has no tag. Sixteen bits of the key select the partition. Streams with the
+same key are stored together, and each partition lies in one bucket (shard)."""
 
 import functools
 import hashlib
@@ -50,7 +51,8 @@ def keyed_id(stream: str, producer: bytes, token: bytes) -> UUID | None:
     """Returns the event id that the server derives for `XADD stream IDMP producer token`.
 
     An empty producer gives the id for `IDEMPOTENCY_KEY token`. Returns None if one of the texts is too long for the
-    server."""
+    server. The id is a SHA-1 of the key, the three texts with their lengths, and four zero bytes. It keeps the key's
+    partition bits, so that the server can find the event by its id."""
     key, texts = key_of(stream), (encode(bare_name(stream)), producer, token)
     if any(len(text) > NAME_BYTES_MAX for text in texts):
         return None
@@ -70,7 +72,9 @@ def partition_of(stream: str, partition_count: int) -> int:
 
 @functools.lru_cache(maxsize=4096)
 def full_name(stream: bytes, key: bytes) -> str:
-    """Returns the name by which to read a stream: with `{key}` in front, unless the name itself gives that key."""
+    """Returns the name by which to read a stream: with `{key}` in front, unless the name itself gives that key.
+
+    The server's deletion log, `$deletions`, never gets one."""
     name = decode(stream)
     is_plain = name.startswith("$deletions") or str(derived_key(name)) == key.decode()
     return name if is_plain else f"{{{key.decode()}}}{name}"
@@ -88,11 +92,13 @@ def is_too_long(stream: str) -> bool:
 
 
 def has_snapshots(stream: str) -> bool:
-    """Tells whether the libraries store a fold's snapshots in this stream."""
+    """Tells whether the libraries store snapshots, the cached states of another stream, in this stream."""
     return bare_name(stream).startswith("folded-")
 
 
 def beside(stream: str, name: str) -> str:
-    """Returns a stream called `name` that has the partition key of `stream`. `name` must have no braces."""
+    """Returns a stream called `name` that has the partition key of `stream`. `name` must have no braces.
+
+    It uses a hash tag, or else the form `{UUID}name` if the key is explicit or its text can't stand in braces."""
     tag = hashed_part(stream)
     return f"{{{key_of(stream)}}}{name}" if EXPLICIT.match(stream) or "}" in tag else f"{name}{{{tag}}}"

@@ -2,7 +2,11 @@
 
 Each of these registers a `Loop`, polls its `goes_on`, and calls `end` when it is over. `close` only tells the loops to
 stop. `shut_down` also gives them a cutoff, and waits for them until shortly after that. Loops that a forked process has
-inherited are ignored, because their threads don't run in it."""
+inherited are ignored, because their threads don't run in it.
+
+A worker handles a consumer group's events by calling the application's handlers. To give an event back is to release it
+for another worker. `shut_down` is a generator: its driver carries out each Wait, which ends when the future is done or
+after the given seconds."""
 
 import contextlib
 import math

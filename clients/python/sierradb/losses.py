@@ -24,6 +24,7 @@ def find_loss(given: Any, back: Any, path: str, to_plain: Callable[[Any], Any]) 
         lost = find_loss(part, theirs[name], f"{path}.{name}", to_plain) if name in theirs else f"{path}.{name}"
         if lost:
             return lost
+    # All parts are kept. It is still a loss if a dataclass comes back as another one, such as its base class.
     is_other_class = dataclasses.is_dataclass(back) and not isinstance(given, Mapping) and type(back) is not type(given)
     return path if is_other_class else None
 

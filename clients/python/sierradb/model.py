@@ -2,7 +2,11 @@
 
 A version counts a stream's events from 0. A position is an event's place in the global order of all streams. Streams
 with the same partition key are stored together, and can be queried together. A checkpoint is the position up to which a
-projection has read. Several classes also encode themselves as words, the arguments of a command."""
+projection has read. Several classes also encode themselves as words, the arguments of a command.
+
+A key that begins with `$` spans streams: `$et-OrderPlaced` has all events of that type. To erase an event is to remove
+its content for good. A command is one call of `decide`, and a repeat is one whose id the server has recorded before,
+within the stream that is its scope."""
 
 import io
 import json
@@ -198,6 +202,7 @@ class Event:
         return bool(self._row[2] == b"$erased")
 
     def _compared(self) -> tuple[object, ...]:
+        """Returns what equality compares: stream, version, type, payload, metadata, tags and id."""
         return self.stream, self.version, *self._row[2:7]
 
     def __eq__(self, other: object) -> bool:
@@ -276,7 +281,10 @@ class Outcome(OutcomeTuple):
 
 @dataclass(frozen=True, slots=True)
 class Erased:
-    """What `erase` has done: a count of 0 may mean a mistyped name. `wait_until_gone` takes it."""
+    """What `erase` has done: a count of 0 may mean a mistyped name. `wait_until_gone` takes it.
+
+    The receipt is the erasure's entry in the server's log: 0 if there is nothing to wait for, None if the server gives
+    none."""
 
     stream: str
     count: int
@@ -304,7 +312,7 @@ class Batch(BatchTuple):
 
     Do so only if the stored one is still `after`. Otherwise another instance has applied some of them. `after` is a
     string if `project` was given one. The integer `checkpoint` is a bare position, which doesn't notice every restore.
-    """
+    `full_checkpoint` adds the id of the store's history, which each restore changes."""
 
     after: Any = 0
     full_checkpoint = "0"
@@ -312,7 +320,10 @@ class Batch(BatchTuple):
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """A consumer group on a stream, or on a key such as `$et-OrderPlaced`. Workers create it and apply its settings."""
+    """A consumer group on a stream, or on a key such as `$et-OrderPlaced`. Workers create it and apply its settings.
+
+    A delivered event stays with its worker for `lease` without a renewal. After a failure it waits for `backoff`, which
+    doubles up to `backoff_max`. After `max_deliveries` it becomes a dead letter."""
 
     key: str
     name: str
@@ -323,7 +334,9 @@ class Group:
     max_deliveries: int = 20
     # If this is False, an existing group keeps its settings, as an operator may have changed them.
     applies_settings: bool = True
-    # The remaining fields apply only when the group is created.
+    # The remaining fields apply only when the group is created. A group that spans streams keeps the order of each
+    # partition key, or with `order_by_stream` of each stream. With `skips_history`, it gets only new events. The last
+    # three fields filter as those of a Query do.
     order_by_stream: bool = False
     skips_history: bool = False
     types: Sequence[str] = ()

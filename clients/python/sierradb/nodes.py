@@ -4,7 +4,11 @@ A bucket is a shard with its own leader, and the listed nodes are those in the c
 correctly, so the choice only saves time, and threads share this state without a lock. ELEADER's table, which is fetched
 again after TABLE_S, names each bucket's leader and each node's boot id, which identifies one run of that node. A
 leader's announced address may lead elsewhere from here, even to another store, so a node is used as a leader only after
-it has told the expected boot id. The search skips a node that has failed, for a time that doubles."""
+it has told the expected boot id. The search skips a node that has failed, for a time that doubles.
+
+The table has the number of `partitions`, the `leaders` by bucket, the `boots` by node index, and the replying `node`'s
+index. A stream's bucket is its partition modulo the number of buckets. A name that begins with `$` has no single
+bucket. The methods that ask a node are generators, whose driver carries out each Send."""
 
 import ssl
 import time
@@ -95,9 +99,11 @@ class Nodes:
             self._table_until = time.monotonic() + TABLE_S
             self._table = yield from self._ask(self.current, until)
         table = self._table
+        # A single node, or a missing table, leaves no choice.
         if len(table.get(b"boots", ())) < 2:
             return self.current
         leaders = table[b"leaders"]
+        # A leader is a flat map of bucket, node, host and port. Its node is None while no leader is known.
         _, _, _, index, _, host, _, port = leaders[partition_of(stream, table[b"partitions"]) % len(leaders)][:8]
         if index is None:
             return self.current

@@ -8,6 +8,11 @@ An event has either the id that ECOMMIT would give it, or the legacy id that ear
 may have been used with either, so probes find that out first. A probe is an append with an impossible expected version,
 which succeeds only as a repeat.
 
+XADD takes an idempotency key as `IDMP key number`, and the entry id `N-1` as the requirement that the event gets
+version N. EAPPEND takes the stream's expected last version, and EMAPPEND is EAPPEND for several events. EUNLESS makes
+EXEC return null if an event after a position in the global order matches a query. A failed expectation is the error
+WRONGVER, and a stored id with other content is EXISTS.
+
 The end of the file has the older forms of erasure, of a projection's read, and of a group's delivery."""
 
 import contextlib
@@ -54,7 +59,9 @@ def ids_of(stream: str, key: str, number: int) -> tuple[UUID | None, UUID | None
 
 
 def probe_of(command: Command) -> Command:
-    """Returns an append that can't be stored. The server looks for its id first, so a repeat gets its first reply."""
+    """Returns an append that can't be stored. The server looks for its id first, so a repeat gets its first reply.
+
+    It replaces the entry id or the expected version in a command of `append_of`."""
     if command[0] == "XADD":
         return [*command[:5], f"{NO_VERSION}-1", *command[6:]]
     return [*command[:4], NO_VERSION, *command[5:]]
@@ -78,6 +85,7 @@ def trace_key(
         probes += [append_of(NewEvent(stream, "Probe"), key, first, NO_VERSION, is_legacy=one) for one in (True, False)]
         probes.append(["EMAPPEND", str(key_of(stream)), *itertools.chain(*events)])
     found = yield from session.request(probes, next(iter(firsts)), deadline=deadline, judge=which_are_stored)
+    # Each stream has three probes, of which the first is for the legacy id.
     return any(found), set(itertools.compress(firsts.values(), found[::3]))
 
 
@@ -165,7 +173,10 @@ def send(
     deadline: float | None,
     on_doubt: Callable[[], None],
 ) -> Operation[Versions]:
-    """Sends one commit. `legacy` has the numbers of the events with legacy ids. A key that `is_used` is only probed."""
+    """Sends one commit. `legacy` has the numbers of the events with legacy ids. A key that `is_used` is only probed.
+
+    `on_doubt` hears of each try whose reply is lost. ESVER returns a stream's last version, and `then` sends the
+    transaction on the connection that has the watches."""
     left, appends, firsts = dict(expected), list[Command](), first_numbers(events)
     # A stream's first event is its guard. The streams that are left are watched.
     for number, event in enumerate(events):
@@ -227,7 +238,8 @@ def read_page(
 ) -> Operation[tuple[list[Event], int, bool]]:
     """Returns a projection's next rows, the position at which they end, and whether more follow.
 
-    Only `$all` includes the deletion log, so for other keys that is read separately and merged in."""
+    Only `$all` includes the deletion log, in which the server records erasures, so for other keys that is read
+    separately and merged in."""
     cursor = Cursor(key, after or None)
     rows = yield from cursor.page(session, *options)
     end = max(cursor.last or 0, after)
@@ -240,13 +252,16 @@ def read_page(
 def may_have(key: str, stream: str) -> bool:
     """Tells whether a projection of `key` may have had events of this stream.
 
-    Only a category can be ruled out, because nothing tells the type or the tags that an erased event had."""
+    Only a category `$ce-NAME`, the streams that begin with NAME and a - or :, can be ruled out, because nothing tells
+    the type or the tags that an erased event had."""
     category = key.removeprefix("$ce-")
     return category == key or bare_name(stream).startswith((category + "-", category + ":"))
 
 
 def delivered(key: str, entry: bytes, strings: list[bytes]) -> tuple[list[Any], str, list[bytes]]:
-    """Returns the row, the stream and the own fields of an event that a group has delivered as a Redis entry."""
+    """Returns the row, the stream and the own fields of an event that a group has delivered as a Redis entry.
+
+    The row has version, position (unknown, so 0), type, payload, metadata, tags, id and timestamp."""
     fields = as_map(strings)
     content = [fields.get(name, b"") for name in (b"payload", b"metadata", b"tags", b"event_id")]
     version, stream = entry.partition(b"-")[0], key

@@ -1,6 +1,9 @@
 """Traces decisions, appends and workers' handlers as OpenTelemetry spans. It needs `opentelemetry-api`.
 
-An application enables it by `Client(hooks=TracingHooks())`. The trace context travels in the events' metadata."""
+An application enables it by `Client(hooks=TracingHooks())`. The trace context travels in the events' metadata.
+
+A decision is a call of `Client.decide`, and a handler is the function that a consumer group's worker calls for each
+event. A handler raises RetryLater to postpone its event, which is no error of its span."""
 
 import contextlib
 import re
@@ -70,5 +73,7 @@ class TracingHooks(Hooks):
 
 
 def category_of(stream: str) -> str:
-    """Returns the first part of a stream's name, for use in a span's name, which must not contain an id."""
+    """Returns the first part of a stream's name, for use in a span's name, which must not contain an id.
+
+    `bare_name` removes a leading `{UUID}`, which states a partition key."""
     return re.split(r"[-:{]", bare_name(stream), maxsplit=1)[0]

@@ -3,7 +3,10 @@
 A node has `max_connections` places, for which requests wait in order of arrival (see queues.py). A place is the right
 to use one connection, and a bucket is a shard of the store. When the node is busy, a request must first get a place in
 its bucket's smaller share, so a stopped bucket leaves places for the others. With asyncio, a request may instead join a
-lane, a pipelined connection that takes one place."""
+lane, a pipelined connection that takes one place.
+
+A Seat joins the fair semaphore of a key, and either holds a place or `waits`. A client that `routes` sends requests to
+their bucket's leader, and so already knows the buckets."""
 
 import math
 import os
@@ -82,7 +85,10 @@ class Places:
     def find(
         self, stream: str | None, traffic: Traffic | None, deadline: float, until: float, *, is_pooled: bool
     ) -> Operation[Place]:
-        """Chooses a node and waits for a place or a lane there. A request that isn't pooled needs neither."""
+        """Chooses a node and waits for a place or a lane there. A request that isn't pooled needs neither.
+
+        The wait ends at `deadline`. `until` is the end of a try, which is infinite if tries have no limit. If another
+        node is the right one after a wait, the request queues there instead."""
         place = Place((yield from self._nodes.choose(stream, until)))
         try:
             while is_pooled and not self._join_lane(place, traffic):

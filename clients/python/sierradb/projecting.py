@@ -6,7 +6,11 @@ log an outage and try again until they are stopped.
 
 A projection reads many streams in their global order, together with the erasures that the server's deletion log
 records. Its checkpoint is a position in that order. A full checkpoint adds the id of the store's history, by which the
-server notices a restore. The older path serves a server without full checkpoints."""
+server notices a restore. The older path serves a server without full checkpoints.
+
+An erasure removes events' content for good, so a read model must drop what it took from them. The methods that
+communicate are generators, whose driver does the I/O. A loop's `goes_on` turns False when the caller or the client
+stops it."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -26,7 +30,10 @@ NOW = "now"
 
 @dataclass(frozen=True, slots=True)
 class ProjectOptions:
-    """The keyword arguments of Client.project."""
+    """The keyword arguments of Client.project.
+
+    Without `follow`, the projection ends once it has caught up. Under a `name`, the server reports its lag. With
+    `whole_transactions`, the server ends pages between transactions where it can."""
 
     follow: bool
     erasures: bool
@@ -36,7 +43,9 @@ class ProjectOptions:
 
 
 def erasures_in(record: Event) -> Iterator[Erasure]:
-    """Yields the erasures that one event of the deletion log records. A trim erases nothing."""
+    """Yields the erasures that one event of the deletion log records. A trim erases nothing.
+
+    For each stream, the record has the `erased` versions, or `erased_below` if all below that version are erased."""
     if record.type in ("Erased", "Deleted"):
         for done in json.loads(record.metadata)["streams"]:
             if done.get("erased_below"):
@@ -107,6 +116,7 @@ class Projection:
                     raise
                 yield from wait_out(error, f"the projection of {self._key}", self._goes_on)
                 continue
+            # A batch without items is returned too if its position has moved, or its `is_caught_up` has changed.
             is_news = (batch.checkpoint, batch.is_caught_up) != (position_of(self._checkpoint), self._is_caught_up)
             self._checkpoint, self._is_caught_up = batch.full_checkpoint, batch.is_caught_up
             if is_news:
@@ -118,6 +128,8 @@ class Projection:
         return None
 
     def _read(self, count: int, *block: Word) -> Operation[Batch]:
+        """Reads one page. If the server refuses checkpoints, the session notes that, and the call to itself takes the
+        older path. That path has neither full checkpoints nor whole transactions."""
         session, options = self._session, self._options
         has_older_path = "@" not in self._checkpoint and not options.whole_transactions
         if has_older_path and not session.offers("checkpoints"):
@@ -159,6 +171,9 @@ class Projection:
         )
 
     def _batch_of(self, rows: list[Event], checkpoint: str, *, has_more: bool) -> Batch:
+        """Replaces records of the deletion log by erasures, except those of streams outside the key's category.
+
+        Column 8 of a row is the stream's name."""
         items: list[Event | Erasure] = []
         for row in rows:
             if row._row[8] != b"$deletions":  # `stream` would derive a partition key

@@ -1,7 +1,8 @@
 """Lets callers wait in order of arrival: for a connection to a node, or for their turn on a contended stream.
 
 Each key has a fair semaphore. A caller joins it by making a Seat, which either holds a place or waits on a future. A
-holder that leaves hands its place straight to the first waiter. One lock guards all queues of a client."""
+holder that leaves hands its place straight to the first waiter. One lock guards all queues of a client. `Seat.wait` is
+a generator: its driver carries out the Wait, in a thread or in an event loop."""
 
 import os
 import threading
@@ -16,7 +17,9 @@ from .effects import Node, Operation, Wait
 
 
 class Share(NamedTuple):
-    """The key of the queue for one bucket's share of a node's connections."""
+    """The key of the queue for one bucket's (shard's) share of a node's connections.
+
+    The bucket is None for requests without a single known bucket."""
 
     node: Node
     bucket: int | None

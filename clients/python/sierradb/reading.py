@@ -2,7 +2,11 @@
 
 A Cursor keeps the version or position that it has reached, and asks for each page from there. The server keeps nothing
 for it, so any page may be repeated or come from another node. Reads are linearizable unless the caller asks
-otherwise."""
+otherwise.
+
+A version counts a stream's events from 0, and a position is an event's place in the global order. `$all` has all
+events, and `$ce-`, `$et-` and `$tag-` those of one category of streams, type or tag. A query selects events among the
+streams of one partition key. The methods are generators, whose driver does the I/O."""
 
 import logging
 from itertools import repeat
@@ -19,6 +23,7 @@ PAGE_EVENTS = 1000
 # How long a read blocks: well below the timeout of a socket. It is also how long `close` may take to end a loop.
 BLOCK_MS = 500
 ORDERED_PREFIXES = "$ce-", "$et-", "$tag-"
+# These options choose a row's columns. The last two of FIELDS name the stream, which a read of one stream knows.
 ALL_FIELDS = ("FIELDS", len(FIELDS) + 1, *FIELDS, "due")
 STREAM_FIELDS = ("FIELDS", 9, *FIELDS[:8], "due")
 AT_NODE, LINEARIZABLE = ("ECONSISTENCY", "NODE"), ("ECONSISTENCY", "LINEARIZABLE")
@@ -61,7 +66,10 @@ class Cursor:
         self.has_more = limit != 0 and not (backwards and after == 0)
 
     def page(self, session: Session, *options: Word, end: Word = "+") -> Operation[list[Event]]:
-        """Reads the next page, which may be empty although more follows."""
+        """Reads the next page, which may be empty although more follows.
+
+        A query's reply has the `position` that it has reached. That of a `$` source has `next`, the first position that
+        it hasn't covered. `options` and `end` apply only to a `$` source."""
         source, count = self.source, min(self.left or PAGE_EVENTS, PAGE_EVENTS)
         step = -1 if self.backwards else 1
         start = ("+" if self.backwards else "-") if self.last is None else self.last + step
@@ -90,6 +98,7 @@ class Cursor:
     ) -> Operation[dict[bytes, Any]]:
         deadline = None if blocks else self._deadline or session.deadline()
         traffic = Traffic("reads", lambda: [stream], command) if stream else None
+        # A server without ECOMMIT refuses STATE too, so both count as one feature. CONSISTENCY NODE allows stale data.
         if self._state_words:
             [reply] = yield from session.request(
                 [command],

@@ -3,7 +3,10 @@
 A position is a place in the global order, and roughly a time in nanoseconds. The event at that position gives the
 transaction's id and its number of events. The command's scope, a stream that it appends to, is read backwards first. If
 that doesn't yield them all, `$all` is read in both directions, as far as DISTANCE_MAX. The result is either the whole
-transaction or a LookupError."""
+transaction or a LookupError.
+
+A row begins with the event's version and position, and ends with the transaction's id and number of events. ESCAN reads
+from its start towards the end "+" or "-", and for `$all` returns `next`, the position at which to continue."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -14,7 +17,8 @@ from .nodes import as_map
 from .session import Session
 
 PAGE_EVENTS = 100
-# A transaction's events of one partition key have consecutive positions, unless there are more than this.
+# A transaction's events of one partition key lie within this many positions, unless there are more than this number
+# divided by the store's number of shards.
 RUN_MAX = 4096
 # Its events of other keys are searched within this many nanoseconds, in both directions.
 DISTANCE_MAX = 60 * 10**9

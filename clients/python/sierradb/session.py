@@ -4,7 +4,9 @@ Errors are classed by their code. After a NOT_DONE or PERHAPS_DONE error, the re
 random pause. A PERHAPS_DONE error also puts a write in doubt. From then on, only a success or a FINAL error settles it,
 and any other end raises UnknownOutcomeError. UnavailableError thus means that the write has had no effect.
 
-The methods that communicate are generators of effects (see effects.py), so both kinds of client share them."""
+The methods that communicate are generators, so the blocking and the asyncio client share them. They yield a Send or a
+Sleep, and get its replies or its exception. For each try, `places.find` chooses a node and waits for one of its
+connections. WRONGVER, a failed condition, becomes a ConflictError."""
 
 import logging
 import math
@@ -55,6 +57,7 @@ PERHAPS_DONE = {"TIMEOUT", "WRITEERR", "CONNECTION"}
 NOTHING_STORED = "nothing was stored"
 # An earlier try with the same bytes must have got these errors too, so they end any doubt.
 FINAL = {"WRONGVER", "INVALIDARG", "MAXSIZE", "EXISTS"}
+# These codes only need to be recognised. Any unlisted one is reported as ERR.
 OTHER = {"NOTFOUND", "READERR", "DENIED", "NOGROUP", "BUSYGROUP", "CROSSSLOT", "RESTORED"}
 # Matches how a server before 0.5.0 refuses a newer feature, and how any server refuses a user who may not run it.
 UNSUPPORTED = re.compile(
@@ -207,6 +210,7 @@ class Session:
             if refusal.code == "WRONGVER":
                 raise ConflictError(refusal.text)
             is_temporary = refusal.code in NOT_DONE or refusal.code in PERHAPS_DONE
+            # UPGRADE means that some node is too old for the feature. A write in doubt must not change its path.
             if feature and (UNSUPPORTED.match(refusal.text) or (refusal.code == "UPGRADE" and has_older_path)):
                 if not is_in_doubt:
                     raise self._unsupported(feature, refusal)
@@ -219,6 +223,7 @@ class Session:
             self.nodes.on_failure(node)
             if is_temporary:
                 yield pause(random.uniform(pause_s / 2, pause_s), deadline)
+            # Retries also end if a shutdown's time has run out since the request began.
             is_late = time.monotonic() >= deadline or self.loops.cutoffs_passed() > shutdowns
             if not is_temporary or not retries() or is_late:
                 raise self._give_up(refusal, is_in_doubt=is_in_doubt)

@@ -47,7 +47,7 @@ class Decided(list[NewEvent]):
 
 
 class Given:
-    """A store in memory."""
+    """A store in memory. Versions count from 0 in each stream, and positions in the global order from 1."""
 
     def __init__(self, events: tuple[NewEvent, ...]) -> None:
         self.events: list[Event] = []
@@ -70,7 +70,9 @@ class Given:
 
 
 class GivenDecision(Decision):
-    """A decision that reads from a list. `is_older` turns snapshots off, so it sends nothing."""
+    """A decision that reads from a list.
+
+    `is_older`, which stands for a server without support for snapshots, turns those off, so it sends nothing."""
 
     def __init__(self, events: list[Event]) -> None:
         super().__init__(Session(Nodes(["redis://localhost"], {}, routes=False), 0))
@@ -86,7 +88,9 @@ class GivenDecision(Decision):
 
 
 def matches(query: Query, event: Event) -> bool:
-    """Tells whether the server would match the event with this query."""
+    """Tells whether the server would match the event with this query.
+
+    A query sees the streams of one partition key, which `key_of` derives from a name. `others` are its alternatives."""
     name = bare_name(event.stream)
     return (
         key_of(event.stream) == key_of(query.key)
@@ -105,7 +109,7 @@ def given(*events: NewEvent) -> Given:
 
 @contextlib.contextmanager
 def temporary_node(program: str = "sierradb", **settings: object) -> Iterator[str]:
-    """Runs an empty node with one bucket, which allows erasure, and yields its URL.
+    """Runs an empty node with one bucket (shard), which allows erasure, and yields its URL.
 
     `settings` are configuration keys: `deletion_within_ms=1000` sets `deletion.within_ms`."""
     if not shutil.which(program):

@@ -3,7 +3,9 @@
 The server leases each delivered event to the worker. A ticket identifies that delivery, and the commit fails once it is
 no longer valid. An older server has no tickets (`is_older`). Events with the same ordering key run one at a time. To
 give an event back is to release it without a failure. A stray is an event that is pending under this worker's name
-although the worker doesn't hold it. The methods are generators of effects, which run in threads or in tasks.
+although the worker doesn't hold it. The methods are generators of effects, which run in threads or in tasks. A Call
+runs the handler, whose reads a Decision turns into guards of the commit. The Consumer sends the group's commands, and
+the Backlog has the waiting and the running events.
 
 A worker is one consumer. `serve` runs once for each concurrent handler, and whichever finds nothing to begin fetches
 for all. `keep` and `finish` run beside them. A worker holds an event only while it is about to handle it:
@@ -54,7 +56,10 @@ GIVE_BACK_S = 0.9
 
 @dataclass(frozen=True, slots=True)
 class WorkOptions:
-    """The keyword arguments of Client.work."""
+    """The keyword arguments of Client.work.
+
+    A fetch takes `batch` events for each idle handler. With `correlate`, new events name their cause in their metadata.
+    """
 
     follow: bool = True
     batch: int = 20
@@ -128,7 +133,7 @@ class Worker:
             yield Sleep(TICK_S)
 
     def finish(self) -> Operation[None]:
-        """Ends the worker after its handlers, or at the cutoff of a shutdown."""
+        """Ends the worker after its handlers, or at the cutoff, the time at which a shutdown stops waiting for them."""
         yield Wait(self.loop.may_end, threading.TIMEOUT_MAX)
         yield Wait(self._all_served, min(max(self.loop.cutoff - time.monotonic(), 0), threading.TIMEOUT_MAX))
         changed = self._changed
@@ -166,6 +171,8 @@ class Worker:
         changed.set_result(None)
 
     def _through_outage(self, operation: Operation[None]) -> Operation[None]:
+        """Runs the operation, and logs and pauses after a temporary error. Without `follow`, it raises that too, unless
+        the worker is stopped."""
         try:
             yield from operation
         except (UnavailableError, UnknownOutcomeError, RefusedError) as error:
@@ -183,6 +190,9 @@ class Worker:
             self._announce()
 
     def _fetch(self, changed: Future[None]) -> Operation[None]:
+        """Fetches into the backlog, and first creates the group if need be. `terms` has its lease and its ordering.
+
+        A fetch that returns None must be repeated, and so doesn't show that the group is drained."""
         options = self.options
         terms = self._terms = self._terms or (yield from groups.create(self._session, self._group, self.loop.goes_on))
         with self._lock:
@@ -199,7 +209,10 @@ class Worker:
                 yield Wait(changed, BLOCK_MS / 1000)  # a running handler may make further events ready
 
     def _key_of(self, delivery: Delivery) -> Hashable:
-        """Returns the event's ordering key. A group on a single stream has no order, so each event is its own key."""
+        """Returns the event's ordering key. A group on a single stream has no order, so each event is its own key.
+
+        A group whose key begins with `$` spans streams. It orders each stream or each partition key, which is shared by
+        the streams that are stored together."""
         if not self._group.key.startswith("$"):
             return delivery.entry
         return delivery.event.stream if self._terms and self._terms.is_by_stream else key_of(delivery.event.stream)
@@ -277,7 +290,9 @@ class Worker:
     def _release(
         self, held: Held, failure: Exception | None, *, is_acknowledged: bool = False, deadline: float | None = None
     ) -> Operation[None]:
-        """Removes a running event, unless that has been done, and gives back the events that must wait for it."""
+        """Removes a running event, unless that has been done, and gives back the events that must wait for it.
+
+        An event that has neither failed nor been acknowledged was lost to another worker."""
         with self._lock:
             if not self._backlog.is_running(held):
                 return

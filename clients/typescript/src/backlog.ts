@@ -8,7 +8,12 @@
 
 import type { Row } from "./events.js";
 
-/** One delivery. Events with the same key run one after the other. */
+/**
+ * One delivery. Events with the same key run one after the other.
+ *
+ * The ticket names this delivery to the server, and `row` is the undecoded event. Until `leasedUntil`, the server gives
+ * the event to no other worker.
+ */
 export interface Held {
   ticket: string;
   /** How often the group has delivered the event, this time included. */

@@ -3,7 +3,8 @@
 //
 // A version counts a stream's events from 0, and a position is an event's place in the global order. A decider or a
 // handler is a function of the application that reads through a view and returns new events. These are stored only if
-// nothing that it has read has changed.
+// nothing that it has read has changed. A checkpoint is the position up to which a projection has read. To erase an
+// event is to remove its content for good. Snapshots are cached states of a stream, so they are erased with it.
 
 import { atLeast, known } from "./checks.js";
 import { type Appended, type AppendOptions, append, cancel } from "./committing.js";
@@ -38,7 +39,7 @@ export class Client<E extends EventType = EventType> {
     this.#turns = { queues: new Map(), timeoutMs: atLeast(0, "turnTimeoutMs", options.turnTimeoutMs ?? 1000) };
   }
 
-  /** Reads a stream, `$all`, `$ce-NAME`, `$et-TYPE`, `$tag-TAG` or a query, page by page. */
+  /** Reads a stream, a query, `$all`, a category `$ce-NAME`, a type `$et-TYPE` or a tag `$tag-TAG`, page by page. */
   read(source: Source, options: ReadOptions = {}): AsyncIterableIterator<RecordedEvent<E>> {
     return read(this.#session, source, options) as AsyncIterableIterator<RecordedEvent<E>>;
   }
@@ -85,7 +86,7 @@ export class Client<E extends EventType = EventType> {
     return work(this.#session, group, handler as Handler, options);
   }
 
-  /** Cancels the stream's schedule. Resolves to false if there is none, as when it has already fired. */
+  /** Cancels the stream's scheduled event. Resolves to false if there is none, as when it has already fired. */
   cancel(stream: string, options: CallOptions = {}): Promise<boolean> {
     return cancel(this.#session, stream, options.signal);
   }
@@ -105,7 +106,10 @@ export class Client<E extends EventType = EventType> {
     return waitUntilGone(this.#session, [erased].flat(), options);
   }
 
-  /** Sends any commands as one pipeline, and returns their RESP2 replies. They must be safe to send again. */
+  /**
+   * Sends the application's own commands as one pipeline, and returns their RESP2 replies. They must be safe to send
+   * again, and leave no state on their connection. If any word is BLOCK, they count for no limit of connections.
+   */
   async execute(
     commands: readonly Command[],
     options: CallOptions & { stream?: string; writes?: boolean } = {},
@@ -123,8 +127,8 @@ export class Client<E extends EventType = EventType> {
 
   /**
    * Stops all workers and projections, waits for them, and closes the client. Running handlers get `timeoutMs`, 10 s by
-   * default. Their events are then given back, which takes at most 2 s more. Resolves to false if something hasn't
-   * finished.
+   * default. Their events are then released for other workers, which takes at most 2 s more. Resolves to false if
+   * something hasn't finished.
    */
   async shutdown(options: { timeoutMs?: number } = {}): Promise<boolean> {
     const { timeoutMs = 10_000 } = known("options", options, ["timeoutMs"]);

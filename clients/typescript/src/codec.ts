@@ -14,14 +14,17 @@ export interface Payload {
   bytes: Buffer;
 }
 
-/** Converts an application's events. The client reads each new event back, and refuses it unless it is equal. */
+/**
+ * Converts an application's events. By default, the client reads each new event back, and refuses it unless it is
+ * equal.
+ */
 export interface Codec<E extends EventType = EventType> {
   encode(event: E): Payload;
   /** Returns the application's name for a stored type, or nothing if it doesn't know that type. */
   typeOf(storedType: string): E["type"] | undefined;
   /** Returns the `data` of an event whose type it knows. */
   decode(payload: Payload): unknown;
-  /** A fold fails on an unknown type, unless this returns true. */
+  /** A fold, which computes a state from events, fails on an unknown type unless this returns true. */
   ignores?(storedType: string): boolean;
 }
 
@@ -100,6 +103,7 @@ export function upcast(json: unknown, version: number, upcasters: readonly ((jso
   return upcasters.slice(version - 1).reduce((older, step) => step(older), json);
 }
 
+/** Throws for unknown fields, and unless the schema writes its newest version, or an older one by a downcast. */
 function checkSchema(name: string, schema: Schema): void {
   const { upcasters = [], aliases = [] } = known(`the schema of ${name}`, schema, SCHEMA_FIELDS);
   if (!Array.isArray(aliases)) throw new TypeError(`the aliases of ${name} must be an array of strings`);

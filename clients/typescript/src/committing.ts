@@ -2,7 +2,8 @@
 // commit through here.
 //
 // Every copy of a commit carries the same request key, by which the server knows a repeat. A commit whose reply is lost
-// is therefore simply sent again. A guard is one of:
+// is therefore simply sent again. If the application chose the key, the option COMPAT makes the server also look for
+// events that were stored with it by the older append commands. A guard is one of:
 //
 // * EXPECT: a stream has this last version.
 // * UNLESS: no event after this position, a place in the global order, matches a query.
@@ -39,7 +40,7 @@ export interface AppendOptions extends CallOptions {
 
 export interface Appended {
   versions: number[];
-  /** A read model has the events once its batch has reached this position. */
+  /** A read model has the events once its projection has read up to this position. */
   position: bigint;
 }
 
@@ -93,6 +94,7 @@ export async function commit(
   try {
     const traffic = trafficOf(request, words);
     const [reply] = await session.request([words], { stream, writes, traffic, onDoubt, ...options });
+    // The reply is a flat map of outcome, versions and position.
     const [, outcome, , versions, , position] = reply as [Text, Text, Text, number[], Text, Text | null];
     return { versions, position: asPosition(position), isRepeat: outcome.toString() === "repeat" };
   } catch (error) {
@@ -115,8 +117,9 @@ function trafficOf({ events = [], guards, command }: Commit, words: readonly Wor
 }
 
 /**
- * Refuses a query whose partition key none of the events has, as when a hash tag was forgotten. A query sees only one
- * partition key, so its condition would then never notice such events.
+ * Refuses a query whose partition key none of the events has, as when a hash tag was forgotten. That is the part of a
+ * stream's name in braces, from which the key is derived; without one, it is derived from the whole name. A query sees
+ * only one partition key, so its condition would then never notice such events.
  */
 export function checkQueries(events: readonly NewEvent[], guards: readonly Guard[]): void {
   for (const { source } of guards) {
@@ -139,7 +142,8 @@ function describe(conflict: ConflictError, guards: readonly Guard[], isInDoubt: 
   if (number && kind === "position") conflict.position = BigInt(number);
   if (number && kind === "version") conflict.version = Number(number);
   // A copy whose reply was lost may still arrive. It must fail too only if the stream has passed the expected version,
-  // because versions only rise. Other conflicts can go away: a deletion can empty a stream or a query.
+  // because versions only rise. Other conflicts can go away: a deletion can empty a stream or a query. `clause[2]` is
+  // the version of EXPECT; "empty" and an absent version compare as NaN.
   conflict.isFinal = !isInDoubt || Number(conflict.version) > Number(guard?.clause[2]);
   if (guard) conflict.message = `${JSON.stringify(guard.source)}, ${conflict.message}`;
 }
@@ -154,6 +158,7 @@ export async function append(session: Session, events: NewEvent[], options: Appe
   const all = Object.entries(expected).map(([stream, last]) => guards.expect(stream, last));
   if (unless) all.push(guards.unless(unless, 0n));
   const isCallersKey = key === options.key;
+  // A repeat with the caller's key needs the same bytes, so hooks add nothing to it.
   const metadata = { ...(!isCallersKey && session.hooks.metadata?.()), ...options.metadata };
   try {
     const request = { events, guards: all, key, isCallersKey, metadata };
@@ -166,8 +171,9 @@ export async function append(session: Session, events: NewEvent[], options: Appe
 }
 
 /**
- * Cancels a stream's scheduled event, or resolves to false if there is none. Any append ends a schedule, and the
- * expected version decides between this append and the scheduled event.
+ * Cancels a stream's scheduled event, or resolves to false if there is none. A schedule waits only while it is its
+ * stream's last event, so any append ends it, and the expected version decides between this append and the scheduled
+ * event.
  */
 export async function cancel(session: Session, stream: string, signal?: AbortSignal): Promise<boolean> {
   for (;;) {

@@ -4,6 +4,9 @@
 // whose `wasSent` is false until the greeting is complete: the session then knows that the request has had no effect. A
 // connection either serves one caller at a time through `send`, or belongs to a lane, which pipelines the commands of
 // many callers through `share`.
+//
+// A Wire encodes commands and matches replies to them. `alarm` calls its function at an abort, or when the time from
+// its first argument has come, which it asks for again before it does.
 
 import { once } from "node:events";
 import { readFileSync } from "node:fs";

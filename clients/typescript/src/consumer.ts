@@ -5,6 +5,9 @@
 //
 // A lost reply or a failed release can leave strays: pending events that the worker doesn't hold. The next fetch
 // searches for them and gives them back, so that they needn't wait for their lease to end.
+//
+// XNACK releases an event. Its mode SILENT gives it back without counting the delivery, FAIL counts it, and FATAL parks
+// the event as a dead letter.
 
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
@@ -18,9 +21,10 @@ import type { Command, Word } from "./resp.js";
 import { isOutage, type RequestOptions, type Session } from "./session.js";
 import { now } from "./waiting.js";
 
-// The time limit of a search for strays, which only saves the wait for their lease. A bucket that is down must not hold
-// up the others.
+// The time limit of a search for strays, which only saves the wait for their lease. A group may span several buckets
+// (shards), and one that is down must not hold up the others.
 const SEARCH_MS = 2000;
+// These two are the server's limits for XNACK.
 const REASON_MAX = 255;
 const DELAY_MS_MAX = 7 * 86_400_000;
 
@@ -55,6 +59,7 @@ export class Consumer {
     });
     const entries = reply?.[0][1] ?? [];
     const own = (await this.#strays(blocks)).filter((id) => !held.has(id));
+    // The new entries are pending too, so only a higher count shows strays.
     if (own.length <= entries.length) return entries;
     await this.giveBack(own); // all of them, so that they come again in order
     return undefined;
@@ -72,7 +77,7 @@ export class Consumer {
     return (await this.#ask(["XACK", this.group.key, this.group.name, ticket], { stop: undefined })) === 1;
   }
 
-  /** Releases an event as its handler's error asks. After an outage, the release gets only SEARCH_MS. */
+  /** Releases an event as its handler's error asks. If that error is an outage, the release gets only SEARCH_MS. */
   fail(ticket: string, error: unknown): Promise<void> {
     if (error instanceof RetryLater) {
       if (error.delayMs > DELAY_MS_MAX) {
@@ -107,7 +112,10 @@ export class Consumer {
     }
   }
 
-  /** Returns the ids of all events under this consumer's name, but only if some may be strays. */
+  /**
+   * Returns the ids of up to a page of the events under this consumer's name, but only if some may be strays. An
+   * optional search gets only SEARCH_MS, and finds nothing in an outage.
+   */
   async #strays(isOptional: boolean): Promise<string[]> {
     if (!this.#mayHaveStrays) return [];
     const command = ["XPENDING", this.group.key, this.group.name, "-", "+", PAGE_EVENTS, this.#name] as const;
@@ -121,6 +129,7 @@ export class Consumer {
     }
   }
 
+  /** Sends outside the limit of connections. `stop` ends the retries, and `abandon`, at a shutdown's end, the try. */
   #ask<T>(command: Command, options?: RequestOptions): Promise<T> {
     const { stop, abandon } = this.loop;
     return this.session.ask(command, { isUnpooled: true, stop: stop.signal, signal: abandon.signal, ...options });

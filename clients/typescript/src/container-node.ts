@@ -1,4 +1,7 @@
 // Starts a node in a Docker container, for an application's tests.
+//
+// The node has one shard, allows erasure, and has a random password unless the settings give one. `variablesOf` turns
+// configuration keys into the server's environment variables.
 
 import { randomUUID } from "node:crypto";
 import { awaitStart, type NodeOptions, type TemporaryNode, variablesOf } from "./temporary-node.js";

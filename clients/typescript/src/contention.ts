@@ -51,7 +51,10 @@ export class Contention {
     return !this.hasQueued && Boolean(this.turns.queues.get(source)?.marks);
   }
 
-  /** Waits for the command's turn. Resolves to true if it had to wait, so that its reads there are outdated. */
+  /**
+   * Waits for the command's turn, until `timeoutMs` have passed in which no waiter got one (`movedAt`). Resolves to
+   * true if it had to wait, so that its reads there are outdated.
+   */
   async takeTurn(source: string, deadline = Infinity, signal?: AbortSignal): Promise<boolean> {
     const { turn } = this.#join(source);
     const begun = now();

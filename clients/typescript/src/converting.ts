@@ -3,6 +3,9 @@
 // The content passes through the application's codec, if it has one. An event's schema version is in
 // `metadata.schema_version`, and is 1 if that is absent. Upcasters turn the JSON of each version into that of the next.
 // Unless `checks` is off, an event that wouldn't be read back equal is refused before it is sent.
+//
+// ECOMMIT is the server's atomic append. `refuseLosses` throws for a value that JSON would lose, and `findLoss` returns
+// the path at which a decoded copy differs. A fold computes a state from events, and snapshots cache that state.
 
 import { isRecord } from "./checks.js";
 import { type Codec, JsonCodec, upcast } from "./codec.js";
@@ -156,7 +159,7 @@ export class Converter {
 
   /**
    * Throws if the metadata has a `schema_version` of the caller's own, which would be overwritten. One that may be
-   * copied from a stored event can be replaced.
+   * copied from a stored event can be replaced. Only a spread of a stored event has `rawMetadata`.
    */
   #refuseOwnVersion(event: NewEvent, stated: unknown, written: number): void {
     if (stated === undefined || Number(stated) === written) return;

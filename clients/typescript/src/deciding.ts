@@ -6,7 +6,11 @@
 // separated by random pauses of growing length, and share one deadline.
 //
 // With a `command`, the server records its id, so it takes effect once. Without one, only the request key, by which the
-// server knows a repeated commit, keeps a delayed copy of one try from being stored beside a later try.
+// server knows a repeated commit, keeps a delayed copy of one try from being stored beside a later try. A conflict
+// isn't `isFinal` if such a copy could still be stored.
+//
+// The Contention lets this client's commands take turns on a busy stream. A position is an event's place in the global
+// order, and `withJson` lets JSON.stringify take it although it is a bigint.
 
 import { randomUUID } from "node:crypto";
 import { type Appended, type Commit, commit } from "./committing.js";

@@ -2,7 +2,9 @@
 //
 // A stream's snapshots are cached states in a second stream of the same partition. An erasure hides content at once,
 // and returns a receipt: the number of its entry in the server's log. EERASED reports the entry up to which erased
-// content is gone, so waiting means polling until that entry reaches the receipt.
+// content is gone, so waiting means polling until that entry reaches the receipt. A partition is a fixed part of one
+// log. Its deletion log records each erasure, with the receipt as `entry`, and each trim, which only drops a stream's
+// oldest events.
 
 import { atLeast } from "./checks.js";
 import { snapshotStreamOf } from "./keys.js";
@@ -76,7 +78,10 @@ async function eraseBelow(
   return done;
 }
 
-/** Returns the version of the stream's next event, counting trimmed ones. */
+/**
+ * Returns the version of the stream's next event, counting trimmed ones. Without events, the reply's `last` is null and
+ * `first` is the next version.
+ */
 async function nextVersion(session: Session, stream: string, signal?: AbortSignal): Promise<number> {
   if (stream.startsWith("$")) throw new TypeError(`only a stream can be erased, not ${stream}`);
   const reply = await session.ask(["ESCAN", stream, "+", "-", "STATE", "COUNT", 0], { stream, signal });
@@ -129,7 +134,10 @@ export async function waitUntilGone(
   return true;
 }
 
-/** Finds the partition's last erasure in its deletion log. Trims have no deadline, so they are skipped. */
+/**
+ * Finds the partition's last erasure in its deletion log. Trims are skipped, because the server promises no time by
+ * which trimmed events leave the disk.
+ */
 async function lastReceipt(session: Session, partition: number, signal?: AbortSignal): Promise<number> {
   for (let end = "+"; ; ) {
     const command = ["XREVRANGE", `$deletions-${partition}`, end, "-", "COUNT", 100] as const;

@@ -12,7 +12,12 @@ export class SierraError extends Error {
   }
 }
 
-/** A stream isn't at the expected version, or a condition has a match. Nothing was stored. */
+/**
+ * A stream isn't at the expected version, or a condition has a match. Nothing was stored.
+ *
+ * `kind` names what has failed: a stream's version, a query with a match at a position of the global order, a read of
+ * something that is erased by now, or a worker's ticket for its delivery.
+ */
 export class ConflictError extends SierraError {
   override name = "ConflictError";
   kind?: "version" | "position" | "erased" | "ticket";
@@ -30,7 +35,7 @@ export class UnavailableError extends SierraError {
   override name = "UnavailableError";
 }
 
-/** The request may have taken effect. Repeat it with the same key or command. */
+/** The request may have taken effect. Repeat it with the same idempotency key or command id. */
 export class UnknownOutcomeError extends SierraError {
   override name = "UnknownOutcomeError";
   /** Add these options to repeat an `append`: its key, and the metadata that hooks have added. */
@@ -57,7 +62,7 @@ export class RestoredError extends RefusedError {
   readonly position = BigInt(/^\d*/.exec(this.text)?.[0] ?? 0);
 }
 
-/** A stream no longer has the events that a read or a fold needs. */
+/** A stream no longer has the events that a read or a fold needs, as after a trim has dropped its oldest ones. */
 export class MissingEventsError extends SierraError {
   override name = "MissingEventsError";
 }

@@ -12,7 +12,10 @@ export interface EventType {
   data?: unknown;
 }
 
-/** The events that any reader can meet beside its own, such as the placeholder of an erased event. */
+/**
+ * The events that any reader can meet beside its own, such as the placeholder of an erased event. `$scheduled` waits
+ * until it is due, and `$entry` is from a Redis client.
+ */
 export interface SystemEvent {
   type: "$erased" | "$scheduled" | "$entry" | "ScheduleCancelled";
   data?: unknown;
@@ -83,7 +86,7 @@ const FIELDS = [
 export const STREAM_FIELDS = ["FIELDS", FIELDS.length, ...FIELDS];
 export const ALL_FIELDS = ["FIELDS", FIELDS.length + 1, ...FIELDS, "stream_name"];
 const NEW_FIELDS = ["stream", "type", "data", "metadata", "tags", "due"];
-// A failed JSON.parse is slow, so most other payloads are told by their beginning.
+// A failed JSON.parse is slow, so most payloads that aren't JSON are recognised by their beginning.
 const JSON_START = /^\s*(?:[-[{"\d]|true|false|null)/;
 
 /** A RecordedEvent whose `data` is yet to be filled in. */
@@ -124,6 +127,7 @@ export class StoredEvent {
   /** The position becomes a string. The stored bytes are left out, unless they can't be decoded. */
   toJSON(): object {
     const { kind, stream, version, type, metadata, tags, id, timestamp, due, fields } = this;
+    // For an event that can't be decoded, the converter makes `data` a getter that throws.
     const decodes = "value" in (Object.getOwnPropertyDescriptor(this, "data") ?? {});
     const content = decodes ? { data: this.data } : { payload: this.payload };
     const position = `${this.position}`;

@@ -5,6 +5,10 @@
 // that read, which a commit checks by the guard `intact`. The newest snapshot is used only if its last event is still
 // the same and its token is accepted; otherwise the fold starts from the first event. The commit that stores a snapshot
 // has the same guard, so no snapshot is stored of content that is already erased.
+//
+// A fold computes a state from events. A position is an event's place in the global order. A read's `state.first` is
+// the stream's first version, which rises when its oldest events are dropped. A commit without events only checks its
+// guards.
 
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
@@ -147,7 +151,8 @@ export class SnapshotCache<S> {
 
   /**
    * Tells whether another fold has stored this snapshot. One from another language or an older library is judged only
-   * by its shape.
+   * by its shape: an object needs all keys of the initial state, and an array or an object must not stand for another
+   * kind of value.
    */
   #isOfOtherFold(stated: unknown, payload: Buffer): boolean {
     const own = this.#identity();

@@ -3,6 +3,9 @@
 // The given events are encoded into the rows that a server would return, with versions from 0 in each stream and
 // positions from 1. The decider reads them through the real view, whose loader here filters that list. Its new events
 // are checked as a commit would check them, and are returned instead of stored.
+//
+// A decider is a function that reads through a view and returns new events. A query sees the streams of one partition
+// key, which `keyOf` derives from a name. `checkQueries` throws if a query could never see the new events.
 
 import type { Codec } from "./codec.js";
 import { checkQueries } from "./committing.js";
@@ -58,6 +61,7 @@ function givenTo<E extends EventType>(codec: Converter, history: NewEvent<E>[]):
   };
 }
 
+/** Builds a row of version, position, type, payload, metadata, tags, id, timestamp, due time and stream. */
 function rowOf(event: NewEvent, codec: Converter, version: number, position: number): Row {
   const { stream, tags = [], due } = event;
   const content = codec.contentOf(event);
@@ -88,6 +92,7 @@ function matches(query: Query, event: RecordedEvent): boolean {
   );
 }
 
+/** Converts a Redis glob. A part of over two characters is a class in brackets, which stays as it is. */
 function regExpOf(glob: string): RegExp {
   const source = glob.replace(/\[[^\]]+\]|\\?./gs, (part) => {
     if (part.length > 2) return part;

@@ -1,4 +1,7 @@
 // Defines a consumer group's options, and creates or configures the group before a worker's first fetch.
+//
+// The server shares the group's events among its workers. A group on many streams keeps the order of each partition
+// key, which is common to the streams that are stored together. The inherited `types` and `tags` filter its events.
 
 import { type Filter, queryWords } from "./query.js";
 import { asMap } from "./resp.js";
@@ -20,6 +23,7 @@ export interface Group extends Filter {
   appliesSettings?: boolean;
   /** Keeps the order of each stream, and not that of each partition key. */
   orderByStream?: boolean;
+  /** If true, a new group gets only the events that are appended after its creation. */
   skipsHistory?: boolean;
   /** Patterns for the names of streams. */
   match?: readonly string[];
@@ -31,7 +35,10 @@ export interface Terms {
   isByStream: boolean;
 }
 
-/** Creates the group, or else applies its settings and logs what differs. */
+/**
+ * Creates the group. For an existing one, it logs a different order or filter. Unless `appliesSettings` is false, it
+ * also applies the settings, and logs their changes.
+ */
 export async function setUp(session: Session, group: Group, stop: AbortSignal): Promise<Terms> {
   const { key, name, leaseMs = 30_000, backoffMs = 1000, maxDeliveries = 20, orderByStream = false } = group;
   const backoffMaxMs = Math.max(backoffMs, group.backoffMaxMs ?? 300_000);
@@ -50,6 +57,7 @@ export async function setUp(session: Session, group: Group, stop: AbortSignal): 
   const isByStream = `${found.order}` === "stream";
   if (isByStream !== orderByStream) warn("keeps its order: another one needs a new group");
   if (sorted(found.filter) !== sorted(filter)) warn("keeps its filter: another one needs a new group");
+  // The server reports 0 for a group without a lease of its own. The worker then assumes the one that it was given.
   if (group.appliesSettings === false) return { leaseMs: Number(found.lease) || leaseMs, isByStream };
   // The settings are sent even if nothing differs, because `found` describes only one bucket (shard) of the group.
   await session.ask(["XGROUP", "CONFIG", key, name, ...settings], { stop });

@@ -3,6 +3,10 @@
 // The handler reads through a view, which turns its reads into guards that the commit must pass. The acknowledgement is
 // one more guard: its ticket is valid only while this delivery has the event. So the new events are stored only by the
 // delivery that acknowledges it. After a conflict on a read, the handler is called again.
+//
+// A handler without new events needs only the acknowledgement if it has read nothing, or once the loader no longer
+// `confirms`, which is after five conflicts. `consumer.claim` renews leases, and returns the events that are still this
+// worker's. The loop's `stop`, `cutoff` and `abandon` mark a shutdown's start, its time limit and its end.
 
 import type { Held } from "./backlog.js";
 import { commit } from "./committing.js";

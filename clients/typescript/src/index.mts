@@ -1,2 +1,3 @@
-// `import` and `require` share one copy of each class, so `instanceof` holds in a program that uses both.
+// This is the package's entry for ES modules. It re-exports the CommonJS build, so `import` and `require` share one
+// copy of each class, and `instanceof` holds in a program that uses both.
 export * from "./index.js";

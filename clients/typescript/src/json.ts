@@ -1,4 +1,5 @@
-// JSON.stringify refuses a bigint, so the library's results give their positions as strings.
+// Lets an application pass the library's results to JSON.stringify, which refuses a bigint. An event's position in the
+// global order is a bigint, so `toJSON` turns each of an object's own bigints into a string.
 
 /** Adds a `toJSON` that neither comparisons nor spreads see. */
 export function withJson<T extends object>(result: T): T {

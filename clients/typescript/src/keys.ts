@@ -30,8 +30,9 @@ export function bareName(stream: string): string {
 }
 
 /**
- * Returns the name of the stream that holds this stream's snapshots, or nothing if that name would be too long. Both
- * have the same partition key, so an erasure's receipt covers both.
+ * Returns the name of the stream that holds this stream's snapshots, or nothing if that name would be too long.
+ * Snapshots are cached states of the stream. Both streams have the same partition key and so the same log, in which
+ * waiting for the later of two erasures covers both.
  */
 export function snapshotStreamOf(stream: string): string | undefined {
   const name = `folded-${bareName(stream)}`;

@@ -3,6 +3,10 @@
 // Each call sends one command, and the replies come in order. A call that times out or is aborted is rejected at once,
 // but its command stays unanswered until its reply has come and been dropped. So `#unanswered` counts the commands on
 // the wire, and `#calls` has only those for which a caller still waits.
+//
+// `connection.share` writes a command without any time limit. `failureOf` gives an error reply the server's code, and
+// any other error the code CONNECTION. A Failure's last argument says that the command was sent, and so may have taken
+// effect.
 
 import { type Connection, Failure } from "./connection.js";
 import type { Command } from "./resp.js";

@@ -3,7 +3,10 @@
 // Each read returns a token, by which the commit checks that nothing of it has been erased since. The commit also
 // checks that nothing was added, so a command may read stale data at first, and keep its rows for the next try. After a
 // conflict it reads only what is new, linearizably. On a contended source, it first waits for its turn among this
-// client's commands.
+// client's commands. A source is contended once `contention.note` has seen its last event change between two reads of a
+// command.
+//
+// A row is an undecoded event. It begins with its version in the stream and its position in the global order.
 
 import type { Contention } from "./contention.js";
 import type { ConflictError } from "./errors.js";
@@ -76,6 +79,7 @@ export class Loader {
     while (cursor.hasMore) rows.push(...(await cursor.page()));
     const { last, state = {} } = cursor;
     if (!earlier) return { rows, last, state, token: state.token?.toString() };
+    // Events that a trim has dropped from the stream's start since then are left out.
     const kept = earlier.rows.filter(([version]) => version >= (state.first ?? 0));
     return { rows: kept.concat(rows), last, state, token: earlier.token };
   }

@@ -2,6 +2,9 @@
 //
 // Each of these registers a Loop, obeys its signals, and calls `end` when it is over. `close` only aborts `stop`. A
 // shutdown also waits. When its timeout has passed it aborts `cutoff`, and at most GIVE_BACK_MS later `abandon`.
+//
+// A worker calls the application's handlers for a consumer group's events. To give an event back is to release it for
+// another worker.
 
 import { UnavailableError } from "./errors.js";
 import { alarm, now, onAbort } from "./waiting.js";

@@ -1,5 +1,8 @@
 // Traces decisions, appends and workers' handlers as OpenTelemetry spans. The trace context travels in the events'
 // metadata. An application enables it by `new Client(url, { hooks: tracingHooks() })`, and needs @opentelemetry/api.
+//
+// A decision is a call of `Client.decide`, and a handler is the function that a consumer group's worker calls for each
+// event. A handler throws RetryLater to postpone its event, which is no error of its span.
 
 import {
   type Context,
@@ -75,7 +78,10 @@ function parentIn({ traceparent, tracestate }: Metadata): Context {
   return trace.setSpanContext(ROOT_CONTEXT, { traceId, spanId, traceFlags, traceState, isRemote: true });
 }
 
-/** A span's name must not contain an id, so it has only the first part of the stream's name. */
+/**
+ * A span's name must not contain an id, so it has only the first part of the stream's name. `bareName` removes a
+ * leading `{UUID}`, which states a partition key.
+ */
 function categoryOf(stream: string): string {
   return bareName(stream).replace(/[-:{].*/s, "");
 }

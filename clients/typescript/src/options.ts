@@ -1,4 +1,7 @@
 // Defines the options of a client and of its calls, and the hooks and the logger that an application can supply.
+//
+// A call of `decide` reads, appends, and starts again if what it has read has changed. A projection reads events for a
+// read model, and a worker calls a handler for each event of a consumer group.
 
 import type { ConnectionOptions } from "node:tls";
 import type { Codec } from "./codec.js";
@@ -16,11 +19,14 @@ export interface ClientOptions<E extends EventType = EventType> {
   connectTimeoutMs?: number;
   /** A connection is closed after this long without use. The default is 30 s. */
   idleTimeoutMs?: number;
-  /** Conflicting calls of `decide` take turns, but stop waiting if their queue stalls this long. The default is 1 s. */
+  /**
+   * Conflicting calls of `decide` take turns, but run anyway if their queue stalls this long. The default is 1 s, and
+   * with 0 none waits.
+   */
   turnTimeoutMs?: number;
-  /** The limit for each node, 64 by default. Projections and workers add their own. */
+  /** The limit for each node, 64 by default. Blocking reads and workers use further connections, which don't count. */
   maxConnections?: number;
-  /** If false, requests go to a node of the client's URLs, and not straight to their bucket's leader. */
+  /** If false, requests go to a node of the client's URLs, and not straight to the leader of their stream's shard. */
   routes?: boolean;
   /** Shown by `CLIENT LIST`. */
   clientName?: string;
@@ -30,6 +36,7 @@ export interface ClientOptions<E extends EventType = EventType> {
   codec?: Codec<E>;
   /** If false, new events aren't checked for what encoding would lose, so they may be stored incomplete. */
   checks?: boolean;
+  /** Without a codec, these functions turn each type's JSON from one schema version into the next. */
   upcasters?: Upcasters<E>;
   hooks?: Hooks;
   /** Hears of outages and failed handlers. `console` by default. */
@@ -43,19 +50,22 @@ export interface CallOptions {
 
 /** Where monitoring and tracing attach. Each hook runs in the asynchronous context of its call. */
 export interface Hooks {
-  /** Added to each new event, such as a `traceparent`. Not called with the caller's `key`: a repeat would differ. */
+  /**
+   * Added to each new event, such as a `traceparent`. It isn't called for an append with the caller's idempotency
+   * `key`, since a repeat would differ.
+   */
   metadata?(): Metadata;
   /** Encloses a `decide` or an `append` with all its tries. It must return what `next` returns. */
   calling?<T>(call: CallInfo, next: () => Promise<T>): Promise<T>;
   /** Encloses a handler and its commit. It must return what `next` returns. */
   handling?<T>(event: RecordedEvent, next: () => Promise<T>): Promise<T>;
-  /** Called after each try. */
+  /** Is called after each try of a request. */
   onRequest?(request: RequestInfo): void;
 }
 
 export interface CallInfo {
   method: "decide" | "append";
-  /** The command's scope, or the stream of the first event. */
+  /** The stream within which the command's id is unique, or that of an append's first event. */
   stream?: string;
 }
 

@@ -13,7 +13,8 @@ import { now, type Semaphore } from "./waiting.js";
 
 // A request whose tries have no deadline waits at least this long for a connection.
 const QUEUE_MS_MIN = 5000;
-// A client that doesn't route asks for the buckets once more than this many places of a node are taken.
+// A client that doesn't route requests to their leaders doesn't know the buckets. It asks for them once more than this
+// many places of a node are taken.
 const BUSY_PLACES_MIN = 3;
 
 /** Describes a single command: the kind of lane that it may share, or "alone", and the streams that it involves. */
@@ -47,7 +48,10 @@ export class Place {
     return Boolean(this.lane || isUnpooled);
   }
 
-  /** Waits for the seats, or sets `isRefused`. After a wait it chooses the node again, which may have failed. */
+  /**
+   * Waits for the seats until `deadline`, or sets `isRefused`. `until` ends a try, and is infinite if tries have no
+   * limit. After a wait it chooses the node again, which may have failed.
+   */
   async takeSeats(deadline: number, until: number): Promise<void> {
     const { router, node } = this;
     const { stream, traffic, signal } = this.options;

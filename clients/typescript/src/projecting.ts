@@ -5,6 +5,9 @@
 // That point moves only with a reply, so a failed request is repeated without skipping an event. While they follow,
 // they log an outage and try again until they are stopped. A projection's checkpoint is a position in the global order,
 // an @, and the id of the store's history, by which the server notices a restore.
+//
+// `$all` has all events, and `$ce-`, `$et-` and `$tag-` those of one category of streams, type or tag. A row begins
+// with its event's version, which counts the stream's events from 0.
 
 import { UnavailableError } from "./errors.js";
 import { ALL_FIELDS, type EventType, type RecordedEvent, STREAM_FIELDS } from "./events.js";
@@ -25,7 +28,9 @@ export interface ProjectOptions {
   erasures?: boolean;
   /** Operators see the projection's lag under this name. */
   name?: string;
-  /** Ends batches between transactions. */
+  /**
+   * Ends batches between transactions, unless that takes the server over 1000 further events or a second of waiting.
+   */
   wholeTransactions?: boolean;
   /** Ends the iteration, without an error. */
   signal?: AbortSignal;
@@ -137,6 +142,7 @@ export async function* project(
       if (!page) continue;
       checkpoint = String(page.checkpoint);
       const position = positionOf(checkpoint);
+      // A page is no batch if neither the position nor `isCaughtUp` has changed.
       if (after !== "now" && position === positionOf(after) && isCaughtUp === !page.has_more) continue;
       isCaughtUp = !page.has_more;
       const items: Batch["items"] = [];
@@ -158,7 +164,10 @@ function positionOf(checkpoint: string): bigint {
   return BigInt(checkpoint.replace(/@.*/, ""));
 }
 
-/** Returns the erasures that one event of the deletion log records. A trim erases nothing. */
+/**
+ * Returns the erasures that one event of the deletion log records. A trim, which drops a stream's oldest events, erases
+ * nothing.
+ */
 function erasuresIn({ type, metadata, position }: RecordedEvent): Erasure[] {
   if (type !== "Erased" && type !== "Deleted") return [];
   return (metadata.streams as { stream: string; erased_below?: number; erased?: number[] }[])
@@ -169,8 +178,8 @@ function erasuresIn({ type, metadata, position }: RecordedEvent): Erasure[] {
 }
 
 /**
- * Tells whether a projection of `key` may have had events of this stream. Only a category can be ruled out, because
- * nothing tells the type or the tags that an erased event had.
+ * Tells whether a projection of `key` may have had events of this stream. Only a category `$ce-NAME`, the streams that
+ * begin with NAME and a - or :, can be ruled out, because nothing tells the type or the tags that an erased event had.
  */
 function mayHave(key: string, stream: string): boolean {
   return !key.startsWith("$ce-") || ["-", ":"].some((mark) => `$ce-${bareName(stream)}`.startsWith(key + mark));

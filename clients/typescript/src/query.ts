@@ -1,5 +1,8 @@
 // Defines queries, which select events by type and tag among the streams of one partition key, and turns them into the
 // arguments of commands.
+//
+// Streams share a partition key if their names have the same part in braces, as in `seat-1{show}`. `known` throws for a
+// misspelt field, which would silently widen a query.
 
 import { known } from "./checks.js";
 import type { Word } from "./resp.js";
@@ -18,13 +21,16 @@ export interface Query extends Filter {
   or?: readonly Filter[];
   /** Patterns for the names of streams. */
   match?: readonly string[];
-  /** Allows a key that none of the appended events has, although the query then never sees them. */
+  /**
+   * Allows a key that none of the appended events has, although the query then never sees them. Otherwise an append
+   * that is conditional on such a query is refused as a mistake.
+   */
   elsewhere?: boolean;
 }
 
 export type Source = string | Query;
 
-/** Tells whether the key has the events of many streams, in the global order. */
+/** Tells whether the key spans streams in the global order: all events, or those of a category, a type or a tag. */
 export function isOrdered(key: string): boolean {
   return /^\$(all$|ce-|et-|tag-)/.test(key);
 }

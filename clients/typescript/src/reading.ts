@@ -3,6 +3,9 @@
 // A Cursor keeps the version or position that it has reached, and asks for each page from there. The server keeps
 // nothing for it, so any page may be repeated or come from another node. Connections are linearizable by default. A
 // read that may be stale says so in its option STATE, or else switches the connection's mode before and after.
+//
+// A version counts a stream's events from 0, and a position is an event's place in the global order. A row is an
+// undecoded event, and begins with its version. A query selects events among the streams of one partition key.
 
 import { atLeast } from "./checks.js";
 import { ALL_FIELDS, type RecordedEvent, type Row, STREAM_FIELDS } from "./events.js";
@@ -27,7 +30,7 @@ export interface ReadOptions extends CallOptions {
 
 /**
  * What the option STATE adds to a page: the stream's bounds, and a token by which a commit detects later erasures. A
- * query gets only the token.
+ * query gets only the token. `start` is "trimmed" if the stream has lost its oldest events.
  */
 export interface State {
   first?: number;
@@ -36,6 +39,10 @@ export interface State {
   token?: Text;
 }
 
+/**
+ * A reply. A query's has the `position` that it has reached. That of a source such as `$all` has `next`, the first
+ * position that it hasn't covered.
+ */
 export interface Page extends State {
   has_more: number;
   events: Row[];

@@ -4,6 +4,9 @@
 // transaction's id and its number of events. The command's scope, a stream that it appends to, is read backwards first.
 // If that doesn't yield them all, `$all` is read in both directions, as far as DISTANCE_MAX. The result is either the
 // whole transaction or a MissingEventsError.
+//
+// A row begins with the event's version and position, and ends with the transaction's id and number of events. ESCAN
+// reads from its start towards the end "+" or "-", and for `$all` returns `next`, the position at which to continue.
 
 import { MissingEventsError } from "./errors.js";
 import { ALL_FIELDS, type RecordedEvent, type Row } from "./events.js";
@@ -12,10 +15,12 @@ import { asMap, asPosition, type Word } from "./resp.js";
 import type { Session } from "./session.js";
 
 const PAGE_EVENTS = 100;
-// A transaction's events of one partition key have consecutive positions, unless there are more than this.
+// A transaction's events of one partition key lie within this many positions, unless there are more than this number
+// divided by the store's number of shards.
 const RUN_MAX = 4096n;
 // Its events of other keys are searched within this many nanoseconds, in both directions.
 const DISTANCE_MAX = 60_000_000_000n;
+// ALL_FIELDS begins with the word FIELDS and a count.
 const NAMES = [...ALL_FIELDS.slice(2), "transaction_id", "transaction_events"];
 
 const distance = (a: bigint, b: bigint) => (a > b ? a - b : b - a);

@@ -1,7 +1,9 @@
 // Defines the types of RESP2 commands and replies, with helpers that read replies and check an application's commands.
 
 export type Word = string | number | bigint | Buffer;
-/** A string of a reply. A shared connection (a lane) gives it as text, unless it is a payload or metadata. */
+/**
+ * A string of a reply. A shared connection (a lane) gives a bulk string as text, unless it is a payload or metadata.
+ */
 export type Text = Buffer | string;
 export type Command = readonly [name: string, ...words: Word[]];
 
@@ -13,14 +15,15 @@ export function asMap<T>(reply: unknown): T {
   return map as T;
 }
 
-/** Positions come as strings, since they exceed a double. */
+/** Parses an event's position in the global order, which comes as a string since it exceeds a double. None is 0. */
 export function asPosition(reply: Text | null | undefined): bigint {
   return reply ? BigInt(reply.toString()) : 0n;
 }
 
 /**
- * Refuses commands that would leave state on their connection. Connections are pooled, so the next call may get another
- * one, and another caller this one.
+ * Refuses these commands, which would leave state on their connection: logins, RESET, subscriptions, a change of read
+ * consistency, and MULTI or WATCH without a later EXEC. Others, such as CLIENT SETNAME, aren't noticed. Connections are
+ * pooled, so the next call may get another one, and another caller this one.
  */
 export function checkStateless(commands: readonly Command[]): void {
   let open: string | undefined;

@@ -5,6 +5,9 @@
 // that changes when the node restarts. A leader's announced address may lead elsewhere from here, even to another
 // store. So a node is used as a leader only after it has named the boot id that the listed nodes have for that leader.
 // The search for it avoids a node that has failed, for a time that doubles.
+//
+// A stream's bucket is its partition, which follows from a hash of its name, modulo the number of buckets. A name that
+// begins with `$` has no single bucket.
 
 import type { Failure } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
@@ -18,7 +21,7 @@ const AVOID_MS_MIN = 5000;
 const AVOID_MS_MAX = 600_000;
 const NUMBERS_MAX = 4096;
 
-/** The reply to ELEADER. */
+/** The reply to ELEADER. `leaders` are by bucket, `boots` by node index, and `node` is the replying node's index. */
 interface Table {
   partitions: number;
   leaders: Leader[];

@@ -6,7 +6,8 @@
 // thus means that the write has had no effect.
 //
 // For each try, the router chooses a node, and a Place gets a slot among that node's connections or joins a lane, a
-// pipelined connection that calls share.
+// pipelined connection that calls share. WRONGVER, a failed condition, becomes a ConflictError. The loops are the
+// client's running workers, projections and subscriptions.
 
 import { inspect } from "node:util";
 import { atLeast } from "./checks.js";
@@ -33,6 +34,7 @@ const PERHAPS_DONE = ["TIMEOUT", "WRITEERR", "CONNECTION"];
 const TEMPORARY = [...NOT_DONE, ...PERHAPS_DONE];
 // An earlier copy of the request must have got these errors too, so they end any doubt.
 const FINAL = ["INVALIDARG", "MAXSIZE", "EXISTS"];
+// Matches how a server before 0.5.0 refuses this library's commands. Only a write in doubt is then sent again.
 const OLDER_SERVER = /^(unknown command|unexpected string '(STATE|AFTER|stream_name)'|syntax error$)/;
 
 export interface Limits extends CallOptions {

@@ -37,7 +37,7 @@ export interface TemporaryNode extends AsyncDisposable {
   stop(): Promise<void>;
 }
 
-/** Starts an empty node with one bucket, which allows erasure. */
+/** Starts an empty node with one bucket (shard) and no web console, which allows the erasure of any stream. */
 export async function temporaryNode({
   program = "sierradb",
   settings,

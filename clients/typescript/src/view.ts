@@ -4,6 +4,11 @@
 // A stream that was read must still have the same last version, and a query must have no match after the position that
 // its read reached. Each read also yields a token, by which the server checks that nothing of it has been erased since.
 // A view serves one try of the function. Its loader does the reading, and lasts through all tries.
+//
+// A version counts a stream's events from 0, and a position is an event's place in the global order. A query selects
+// events among the streams of one partition key. A read's `state` has the stream's `last` version, and `start`, which
+// is "trimmed" if it has lost its oldest events. A SnapshotCache resumes a fold from a stored state, and stores new
+// ones.
 
 import { type Guard, guards } from "./committing.js";
 import type { Converter } from "./converting.js";

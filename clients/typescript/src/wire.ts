@@ -19,13 +19,19 @@ export class ReplyError extends Error {
 }
 
 interface Waiter {
-  /** Strings come as text, which is cheaper than a Buffer, except for an event's payload and metadata. */
+  /**
+   * Bulk strings come as text, which is cheaper than a Buffer, except for an event's payload and metadata. A status
+   * reply is always a Buffer.
+   */
   wantsText: boolean;
   resolve(reply: unknown): void;
   reject(error: Error): void;
 }
 
-/** Any error of the socket or of the protocol closes the socket, and fails all calls. */
+/**
+ * An error of the socket closes it and fails all calls. So does a reply without a request, an overlong line, an unknown
+ * type or a malformed number. The bytes that end a line or a string aren't fully checked.
+ */
 export class Wire {
   readonly #waiters: Waiter[] = [];
   /** The encoded commands that await `flush`, as strings and Buffers. `#text` follows them. */

@@ -2,7 +2,9 @@
 //
 // The server leases each delivered event to the worker, with a ticket that identifies the delivery. `run` fetches
 // events into a backlog while a handler is idle, and a timer renews the leases. Events with the same ordering key run
-// one at a time. To give an event back is to release it without counting a failure.
+// one at a time. To give an event back is to release it without counting a failure. `handling.run` calls the handler
+// and commits, and resolves to false if another worker has the event by then. The loop's `stop` ends the fetching, and
+// its `cutoff` the wait for running handlers.
 //
 // A worker is one consumer, and holds an event only while it is about to handle it:
 //
@@ -95,7 +97,10 @@ class Worker {
     if (this.#failure) throw this.#failure.error;
   }
 
-  /** Resolves to false if a worker that doesn't follow has nothing left. */
+  /**
+   * Resolves to false if a worker that doesn't follow has nothing left. A fetch without a result has released events,
+   * and must be repeated.
+   */
   async #fetch(changed: Promise<void>): Promise<boolean> {
     const { follow, batch, concurrency } = this.options;
     const terms = this.#terms ?? (await this.#setUp());
@@ -119,7 +124,11 @@ class Worker {
     return this.#terms;
   }
 
-  /** Gives a delivery its ordering key. A group on a single stream has no order, so each event is its own key. */
+  /**
+   * Gives a delivery its ordering key. A group on a single stream has no order, so each event is its own key. A group
+   * whose key begins with `$` spans streams. It orders each stream or each partition key, which is common to the
+   * streams that are stored together. A row's column 9 is its stream, and column 0 its version.
+   */
   #hold([id, count, row]: Entry, { leaseMs, isByStream }: Terms, askedAt: number): Held {
     const [ticket, stream] = [`${id}`, `${row[9]}`];
     const key = !this.group.key.startsWith("$") ? ticket : isByStream ? stream : keyOf(stream);
@@ -145,7 +154,7 @@ class Worker {
     this.#tasks.add(task);
   }
 
-  /** Pauses after an outage. Any other error ends the worker. */
+  /** Pauses after an outage. Any other error ends the worker, and so does an outage without `follow`. */
   async #waitOut(error: unknown): Promise<true> {
     const { stop } = this.loop;
     const title = `the worker of ${this.group.name} on ${this.group.key}`;

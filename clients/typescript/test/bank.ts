@@ -1,4 +1,9 @@
-// The worker of tests/libraries/test_bank.py: it credits what Java's commands have debited.
+// Runs the worker of tests/libraries/test_bank.py, which credits what Java's commands have debited. The arguments are
+// the nodes' URLs.
+//
+// The consumer group gets all events of the type Debited. Each credit is stored atomically with the acknowledgement, so
+// it is made once, even if the worker is killed. With the short lease and the many deliveries, a killed worker's events
+// soon return, and aren't given up.
 
 import { Client } from "../src/index.js";
 

@@ -16,11 +16,13 @@ import { ALL_FIELDS, type Row, STREAM_FIELDS } from "../src/events.js";
 import { Client, jsonCodec } from "../src/index.js";
 
 const [url = "", streams, cycles] = process.argv.slice(2);
+// The JSON has 200 bytes.
 const data = { text: "x".repeat(189) };
 const db = new Client<{ type: "Added"; data: typeof data }>(url);
 // As usual with ioredis, all callers share one connection. On the side "apart", each has its own.
 const shared = new Redis(url, { protocol: 2 });
 const apart = Array.from({ length: 64 }, () => shared.duplicate());
+// A row's columns 2 and 3 are its event's type and payload.
 const sizeOf = (row: Row) => (row[2].toString() === "Added" ? JSON.parse(row[3].toString()).text.length : 0);
 
 const library = {
@@ -37,6 +39,9 @@ const library = {
   },
 };
 
+// Sends the library's commands by hand. Replies are flat maps. A stream's page ends with its token against erasures and
+// its events, and a page of `$all` has has_more, next and events. ECOMMIT fails with WRONGVER if the stream has
+// changed.
 const plain = {
   async cycle(stream: string, redis = shared): Promise<unknown> {
     const page = await redis.callBuffer(

@@ -3,6 +3,10 @@
 //
 // The tests share one temporary node, and each uses streams of its own. A page of a read has 1000 events, and a
 // decision guards at most 1000 streams one by one, so the tests that use 1001 cross those limits.
+//
+// A version counts a stream's events from 0. An erased event keeps its version, but has no data. `decide` calls its
+// function again if what that has read has changed, and stores what it returns. A query sees the streams that have its
+// key in braces. `given` encodes events and runs such functions without a server.
 
 import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
 import { randomBytes } from "node:crypto";
@@ -50,6 +54,7 @@ describe("a client", () => {
     deepEqual(data, [undefined, { cents: 2 }, undefined, Buffer.of(0x7b, 0xff), { cents: 20 }]);
   });
 
+  // A client with an upcaster writes schema version 2. Copied metadata must not carry that into a new event.
   it("upcasts, and refuses only the data of a newer schema", async () => {
     const upcasters = { Paid: [({ euros }: { euros: number }) => ({ cents: 100 * euros })] };
     using newer = new Client<Account>(node.url, { ...options, upcasters });
@@ -62,6 +67,7 @@ describe("a client", () => {
     equal((await all(untyped.read("copied")))[0]?.data, 1);
   });
 
+  // Raw bytes may state any version. One that the client has read counts as a copy, and is replaced.
   it("refuses a schema version of the caller's, which it would replace", async () => {
     using writer = new Client(node.url, options);
     const event = { stream: "stated", type: "Paid", data: { cents: 300 } };
@@ -73,6 +79,8 @@ describe("a client", () => {
     deepEqual((await all(writer.read("stated"))).at(-1)?.metadata, { cause: 1 });
   });
 
+  // A snapshot is an event in the stream folded-NAME. Its schema, 2, must not be taken for a newer schema version of an
+  // event, which couldn't be read.
   it("reads its own snapshots", async () => {
     await db.append(paid("cached"));
     await db.decide(async (view) => {
@@ -115,6 +123,7 @@ describe("a client", () => {
     }
   });
 
+  // Both functions change an event and cause a conflict. The second try must see the stored value again.
   it("gives each try events of its own", async () => {
     await db.append(paid("changed"));
     await db.decide(async (view) => {
@@ -147,6 +156,7 @@ describe("a client", () => {
       [() => untyped.append({ ...event, data: { at: new Date(Number.NaN) } }), /'at'/],
       [() => untyped.append({ ...event, data: { hash: Uint8Array.of(1) } }), /'hash'/],
       [() => db.append({ ...event, metadata: new Map() }), /an object or bytes/],
+      // Each event takes four arguments, and the server allows 2^20 in a command.
       [() => db.append(Array(300_000).fill(event)), /too many/],
       [() => db.execute([["watch", "mistakes"]]), /needs its EXEC/],
       [() => db.execute([["ECONSISTENCY", "NODE"]]), /shared connection/],
@@ -179,6 +189,7 @@ describe("a client", () => {
     );
   });
 
+  // The only connection must be free again, and must not give a later read an earlier one's reply.
   it("leaves neither a reply nor a place behind an aborted call", async () => {
     using narrow = new Client<Account>(node.url, { ...options, maxConnections: 1 });
     await narrow.append([paid("own-0", 0), paid("own-1", 1)]);
@@ -236,6 +247,7 @@ describe("a client", () => {
     equal((await all(slow.read("slow"))).length, 1001);
   });
 
+  // The proxy swallows the commit's reply. The repeat gets version 0 again, so nothing is stored twice.
   it("reports an aborted append as unknown, and can repeat it", async () => {
     const stop = new AbortController();
     const proxy = createServer((near) => {
@@ -276,6 +288,7 @@ describe("a client", () => {
     equal(await own.shutdown({ timeoutMs: 0 }), true);
   });
 
+  // Even a projection without events has one batch, which says that it has caught up.
   it("waits for a projection's batch when it is shut down", async () => {
     const own = new Client(node.url, options);
     let shutdown: Promise<unknown> | undefined;
@@ -317,6 +330,7 @@ describe("a client", () => {
     deepEqual(transaction[3], [[], null]);
   });
 
+  // Positions are bigints, which JSON.stringify refuses. The second event can't be decoded.
   it("has results that JSON.stringify takes", async () => {
     const outcome = await db.decide(() => paid("json"), { command: { scope: "json", id: "1" } });
     await untyped.append({ stream: "json", type: "Paid", data: Buffer.from("{}"), metadata: { schema_version: 2 } });
@@ -337,6 +351,7 @@ describe("a client", () => {
     match(seen.join("|"), /^Paid is written in schema version 2[^|]*$/);
   });
 
+  // An event's own metadata wins, and an append with a key gets none from hooks. The handler hangs on version 0.
   it("calls its hooks and its logger", async () => {
     const seen: string[] = [];
     const note = (text: string, error?: unknown) => void seen.push(text, `[${(error as Error)?.name}]`);
@@ -366,6 +381,7 @@ describe("a client", () => {
     );
   });
 
+  // The first try erases an event that it has read, so it conflicts, and the second sums 1000.
   it("guards a query of many streams against erasures", async () => {
     await db.append(Array.from({ length: 1001 }, (_, number) => paid(`${number}{wide}`)));
     const { events } = await db.decide(async (view) => {
@@ -376,6 +392,7 @@ describe("a client", () => {
     deepEqual(events, [paid("wide", 1000)]);
   });
 
+  // The lengths are those of the read after version 0, and then of each filter. The stream "apart" has another key.
   it("decides without a server as with one", async () => {
     const history: NewEvent<Account>[] = [
       { ...paid("a.1{given}"), tags: ["x", "y"] },

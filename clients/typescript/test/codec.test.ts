@@ -28,6 +28,7 @@ function chanceOf(seed: number): (limit: number) => number {
   };
 }
 
+/** Builds a random value: one of KEPT or LOST, an array, an object, or rarely an array with a property. */
 function anyValue(chance: (limit: number) => number, depth: number): unknown {
   const parts = () => Array.from({ length: chance(4) }, () => anyValue(chance, depth - 1));
   const kind = chance(depth ? 12 : 8);
@@ -54,6 +55,7 @@ describe("a codec", () => {
       }
       deepEqual(back, data, `seed ${seed}`);
     }
+    // The bounds only show that both outcomes are common.
     ok(refused > 100 && refused < 1000, `${refused} were refused`);
   });
 
@@ -79,6 +81,7 @@ describe("a codec", () => {
     );
   });
 
+  // An upcaster makes schema version 2. A schema must then say which version it writes, and 1 needs a downcast.
   it("names mistakes in its schemas", () => {
     const same = (json: unknown) => json;
     throws(() => jsonCodec({ T: { upcasters: [same] } }), /T needs writes: { version: 2 }/);
@@ -88,6 +91,8 @@ describe("a codec", () => {
     throws(() => givenWith(jsonCodec({ T: {} }))({ stream: "s", type: "U" }), /U is none of the codec's types: T/);
   });
 
+  // The event is stored while the codec knows its type, and folded when it doesn't. An ignored type doesn't fail the
+  // fold, but still reaches `evolve`, so the count is 1.
   it("lets a fold skip only the types that it ignores", async () => {
     const writer = jsonCodec({ T: {}, Old: {} });
     for (const ignores of [[], ["Old"]]) {

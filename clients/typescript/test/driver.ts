@@ -80,6 +80,11 @@ class Call {
     }
   }
 
+  /**
+   * Stands for the application's function. It serves the suite's `read`, `fold` and `stopping`, until a line has the
+   * `decided` events or an error to `fail` with. "again" throws the last read's, and "strange" a value that can't
+   * describe itself.
+   */
   async callBack(view: sierradb.View, stopping?: AbortSignal, ...args: unknown[]) {
     const own = new Call(`${this.id}.${numbers++}`);
     this.say({ call: own.id, args });
@@ -108,6 +113,7 @@ async function read(view: sierradb.View, [source, after]: Json) {
   return (await view.read(source, { after: after ?? undefined })).map((event) => eventOf(event));
 }
 
+/** Folds a stream's payloads into a list. The count of applied events shows whether a snapshot was used. */
 async function fold(view: sierradb.View, [source, every, schema, isReversed]: Json) {
   let count = 0;
   const evolve = (state: string[], event: sierradb.RecordedEvent) => {
@@ -122,6 +128,7 @@ async function fold(view: sierradb.View, [source, every, schema, isReversed]: Js
   ];
 }
 
+/** Makes a client. With `release`, it gets the codec of that release of the test service Payments. */
 function connect(name: number, urls: string[], { release, tracing, ...options }: Json) {
   if (release !== undefined) options.codec = codecOf(release);
   if (tracing) {

@@ -49,6 +49,7 @@ export class Payments {
     private readonly release: number,
   ) {}
 
+  /** Appends a payment, and returns the stream's total in cents before it. */
   async pay(stream: string, cents: number): Promise<number> {
     let before = 0;
     await this.db.decide(async (view) => {
@@ -60,6 +61,10 @@ export class Payments {
     return before;
   }
 
+  /**
+   * Sums the payments of a key such as `$all`, in the streams whose names contain the prefix. Using a Snapshot's `data`
+   * would throw if one of the library's own were parsed as the application's.
+   */
   async tally(key: string, prefix: string): Promise<number> {
     let sum = 0;
     for await (const { items } of this.db.project(key, { follow: false, erasures: false })) {
@@ -72,6 +77,7 @@ export class Payments {
     return sum;
   }
 
+  /** Appends an event with a Date, which comes back as a string, or else with a schema version that it lacks. */
   async store_incomplete(stream: string, how: string): Promise<void> {
     await this.db.append(
       how === "field"

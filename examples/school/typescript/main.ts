@@ -19,6 +19,7 @@ tracing.register();
 const db = new Client(process.env.SIERRADB_URL, { codec, hooks: tracingHooks() });
 await db.ping();
 const report = await Report.open("report");
+// This consumer group gets the events of the type FeeOverdue, from all streams.
 const work = () => db.work({ key: "$et-FeeOverdue", name: "places" }, freePlace, { concurrency: 4 });
 
 try {

@@ -1,8 +1,9 @@
 // The school example's read model: each student's email and balance, in PostgreSQL. PGlite runs that inside the
 // process; with a server, use the same SQL.
 //
-// A projection reads all events in batches from the stored checkpoint. A batch also has erasures, and one in a
-// student's stream clears the email.
+// A projection reads all events in batches from the stored checkpoint. The checkpoint says how far it has read, and a
+// batch's `after` is the one that it follows. A batch also has erasures, which say that events have lost their content.
+// One in a student's stream clears the email.
 
 import { PGlite, type Transaction } from "@electric-sql/pglite";
 import type { Batch, Client } from "sierradb";

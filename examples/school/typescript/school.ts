@@ -15,7 +15,7 @@ export type School =
 type Place = { student: string; course: string };
 type Events = Promise<NewEvent<School>[]>;
 
-/** When an event's shape or name changes, its entry gets upcasters or aliases. */
+/** Stores events as JSON. When a type's shape or name changes, its entry gets conversions or the older names. */
 export const codec = jsonCodec<School>({
   Deposited: {},
   Received: {},
@@ -66,7 +66,7 @@ export async function enrol(view: View<School>, place: Place, payWithinMs = 3 * 
   ];
 }
 
-/** Any event in the deadline's stream cancels its schedule. */
+/** A schedule has the type `$scheduled`, and waits only while it is its stream's last event. So FeePaid cancels it. */
 export async function payFee(view: View<School>, place: Place): Events {
   const stream = deadlineOf(place);
   if ((await view.read(stream)).at(-1)?.type !== "$scheduled") throw new Refused("it is paid, or too late");
@@ -76,7 +76,7 @@ export async function payFee(view: View<School>, place: Place): Events {
 export const freePlace: Handler<School> = (_, event) =>
   event.type === "FeeOverdue" ? placeEvent("Expired", event.data) : [];
 
-/** The hash tag puts all places under the partition key that the query reads. */
+/** The hash tag in braces gives all places the partition key "school", whose streams the query in `enrol` reads. */
 function placeEvent(type: "Enrolled" | "Expired", data: Place): NewEvent<School> {
   return { stream: `place-${data.student}-${data.course}{school}`, type, data, tags: [`course:${data.course}`] };
 }

@@ -1,6 +1,10 @@
 // Runs the tutorial's steps against an empty store, and prints their results: a payment that is submitted twice but
 // made once, a transfer, enrolments, and an erasure. A course has two places, so Eve is refused until Bob's expires:
 // his fee is overdue after a second, and the caller's worker then frees his place.
+//
+// `decide` stores the events that a rule returns, and only once for a command's id. Ann keeps 90 after her coffee, and
+// Bob can't pass on 31 of his 30. Erasing Bob's stream removes his email from the report, and `waitUntilGone` waits
+// until no disk has it.
 
 import type { Client } from "sierradb";
 import type { Report } from "./report.js";

@@ -13,6 +13,7 @@ from eventsourcing.persistence import DataError
 
 from .._sierradb.effects import Command
 
+# These two are the server's limits: for the length of a type or a tag, and for the tags of one event.
 NAME_BYTES_MAX = 255
 EVENT_TAGS_MAX = 1000
 # Matches the escape character, what a tag can't contain, and the $ with which the server's own event types begin.
@@ -42,7 +43,10 @@ def decode_event(name: bytes, tags: bytes, metadata: bytes, payload: bytes) -> D
 
 
 def encode_query(query: DCBQuery | None) -> Command:
-    """Returns the query's items for EQUERY and EUNLESS. If one item matches every event, the query needs none."""
+    """Returns the query's items for EQUERY and EUNLESS. If one item matches every event, the query needs none.
+
+    EQUERY reads the matching events, and EUNLESS aborts a transaction if there is one. An event matches an item if it
+    has one of its types, where any are given, and all of its tags."""
     if query is None or any(not item.types and not item.tags for item in query.items):
         return []
     words: list[str | int] = []

@@ -5,7 +5,11 @@ the position up to which it has seen every match. A conditional append is one tr
 event after the condition's position matches.
 
 The library counts positions from 1 without gaps, so its `position` is the stream's version plus 1. EQUERY and EUNLESS
-take SierraDB's own positions, which this module calls a `cursor`."""
+take SierraDB's own positions, which this module calls a `cursor`.
+
+ESCAN reads a stream by version. A row of either read begins with the version and the cursor. The hash tag names the
+partition key whose streams a query searches. `datastore.execute` repeats a pipeline after a lost reply, so each XADD
+has an idempotency key (IDMP)."""
 
 from collections import deque
 from collections.abc import Sequence
@@ -75,6 +79,7 @@ class SierraDBDCBRecorder(SierraDBRecorder, DCBRecorder):
         token = uuid4().hex
         commands += [["XADD", self.stream, "IDMP", token, i, "*", *encode_event(e)] for i, e in enumerate(events)]
         replies = self.datastore.execute(["MULTI"], *commands, ["EXEC"])[-1]
+        # EXEC returns null if EUNLESS has found a match. Otherwise XADD's reply is the id `VERSION-1`.
         if replies is None:
             raise IntegrityError(condition)
         version, _ = replies[-1].split(b"-")
@@ -125,6 +130,7 @@ class SierraDBDCBRecorder(SierraDBRecorder, DCBRecorder):
         return parse_place(self.datastore.execute(self._last_up_to(position - 1))[0]).cursor
 
     def _last_up_to(self, version: int | str) -> Command:
+        """Returns the command that reads, backwards, the last event up to this version. "+" is the stream's end."""
         return ["ESCAN", self.stream, version, "-", "COUNT", 1, "FIELDS", 2, "stream_version", "position"]
 
     def _query(self, query: DCBQuery | None, cursor: int, count: int, options: Command = ()) -> Command:

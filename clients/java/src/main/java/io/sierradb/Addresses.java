@@ -28,7 +28,8 @@ final class Addresses {
 
   /**
    * Returns the addresses in the order in which to try them: the one that has failed last comes at
-   * the end. It waits for the lookup until the given time.
+   * the end. It waits for the lookup until the given time, in the monotonic milliseconds of {@code
+   * Time.now}.
    */
   List<InetAddress> inOrder(long until) throws IOException {
     try {

@@ -14,11 +14,15 @@ import java.util.Optional;
 public final class AppendOptions {
   final Map<String, Long> expected = new LinkedHashMap<>();
   final List<Query> unless = new ArrayList<>();
+
+  /** The metadata that hooks added to the first try of an append that is now repeated. */
   Map<String, ?> added = Map.of();
+
   private String key;
 
   public AppendOptions() {}
 
+  /** Requires that the stream's last event has this version. Versions count from 0. */
   public AppendOptions expect(String stream, long lastVersion) {
     expected.put(stream, Checks.atLeast(0, "a version", lastVersion));
     return this;
@@ -29,7 +33,7 @@ public final class AppendOptions {
     return this;
   }
 
-  /** No stored event may match the query. */
+  /** Requires that no stored event matches the query. */
   public AppendOptions unless(Query query) {
     unless.add(query);
     return this;

@@ -17,7 +17,10 @@ import java.util.function.Predicate;
  * in the same reply. So the backlog has to keep the order only among the events that it holds.
  */
 final class Backlog {
-  /** One delivery. Events with the same key run one after the other. */
+  /**
+   * One delivery. Events with the same key run one after the other. Until {@code leasedUntil}, the
+   * server gives the event to no other worker.
+   */
   static final class Held {
     final Consumer.Delivery delivery;
     final String key;

@@ -9,6 +9,9 @@ import java.util.List;
  *
  * <p>The items are events and erasures in the store's global order. The checkpoint says how far the
  * projection has read, and begins with a position in that order.
+ *
+ * <p>To erase an event is to remove its content for good. {@code isCaughtUp} means that the server
+ * had no further events for this batch.
  */
 public record Batch<E>(List<Item<E>> items, String after, String checkpoint, boolean isCaughtUp) {
   public sealed interface Item<E> permits Event, Erasure {
@@ -25,7 +28,10 @@ public record Batch<E>(List<Item<E>> items, String after, String checkpoint, boo
   public record Erasure<E>(String stream, long below, List<Long> versions, long position)
       implements Item<E> {}
 
-  /** Returns the checkpoint's position, to compare with that of an append. */
+  /**
+   * Returns the checkpoint's position, to compare with that of an append. It is the number before
+   * the checkpoint's at sign.
+   */
   public long position() {
     return Reply.leadingNumber(checkpoint);
   }

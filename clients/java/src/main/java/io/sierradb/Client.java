@@ -13,7 +13,9 @@ import java.util.stream.Stream;
  *
  * <p>A version counts a stream's events from 0, and a position is an event's place in the global
  * order. A decider or a handler is a function of the application that reads through a {@link View}
- * and returns new events. These are stored only if nothing that it has read has changed.
+ * and returns new events. These are stored only if nothing that it has read has changed. A
+ * checkpoint is the position up to which a projection has read. To erase an event is to remove its
+ * content for good. Snapshots are cached states of a stream, so they are erased with it.
  *
  * <p>An interrupt ends a call with a {@link java.util.concurrent.CancellationException}, or with an
  * {@link UnknownOutcomeException} if a write is under way. The thread stays interrupted.
@@ -42,7 +44,10 @@ public final class Client<E> implements AutoCloseable {
     return new Client<>(session, turns, other);
   }
 
-  /** Reads a stream, {@code $all}, {@code $ce-NAME}, {@code $et-TYPE} or {@code $tag-TAG}. */
+  /**
+   * Reads a stream, or in the global order {@code $all}, a category of streams {@code $ce-NAME}, a
+   * type {@code $et-TYPE} or a tag {@code $tag-TAG}.
+   */
   public EventReader<E> read(String source) {
     return new EventReader<>(session, Source.of(source), codec);
   }
@@ -117,7 +122,7 @@ public final class Client<E> implements AutoCloseable {
     return new Worker<>(session, codec, group, handler);
   }
 
-  /** Cancels the stream's schedule. Returns false if there is none, as when it has fired. */
+  /** Cancels the stream's scheduled event. Returns false if there is none, as when it has fired. */
   public boolean cancel(String stream) {
     return Commit.cancel(session, stream);
   }
@@ -146,16 +151,17 @@ public final class Client<E> implements AutoCloseable {
   }
 
   /**
-   * Waits until all that has been erased in the stream's partition is on no disk and in no archive.
-   * Returns false if the time has run out.
+   * Waits until all that has been erased in the stream's partition, the part of the store that it
+   * shares with other streams, is on no disk and in no archive. Returns false if the time has run
+   * out.
    */
   public boolean waitUntilGone(String stream, Duration timeout) {
     return waitUntilGone(List.of(new Eraser(session).lastErasureNear(stream)), timeout);
   }
 
   /**
-   * Sends any commands as one pipeline. They must be safe to send again. Their replies are byte
-   * arrays, longs, lists and null.
+   * Sends the application's own commands as one pipeline. They must be safe to send again, and
+   * leave no state on their connection. Their replies are byte arrays, longs, lists and null.
    */
   public List<Object> execute(List<?>... commands) {
     return RawCommands.execute(session, Stream.of(commands).map(Words::new).toList());
@@ -174,7 +180,8 @@ public final class Client<E> implements AutoCloseable {
   /**
    * Stops all workers and projections, waits for those that have threads of their own, and closes
    * the client. Running handlers get this time. They are then interrupted, and their events are
-   * given back, which takes at most 2 s more. Returns false if something hasn't finished.
+   * released for other workers, which takes at most 2 s more. Returns false if something hasn't
+   * finished.
    */
   public boolean shutdown(Duration timeout) {
     try {

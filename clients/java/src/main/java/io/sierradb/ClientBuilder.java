@@ -5,7 +5,14 @@ import java.util.List;
 import java.util.Objects;
 import javax.net.ssl.SSLContext;
 
-/** Collects a client's settings, and builds it. A URL's query overrides them for its node. */
+/**
+ * Collects a client's settings, and builds it. In a URL's query, the parameters socket_timeout,
+ * socket_connect_timeout, max_connections, client_name and ssl_ca_certs override the corresponding
+ * settings for that node.
+ *
+ * <p>The first argument of each check is the least value that is allowed. A smaller one throws an
+ * IllegalArgumentException.
+ */
 public final class ClientBuilder {
   final List<String> urls;
   long timeoutMs = 30_000;
@@ -24,8 +31,9 @@ public final class ClientBuilder {
   }
 
   /**
-   * Bounds the retries of a request, and an append, a decision and each page as a whole. The
-   * default is 30 s. Zero allows one try.
+   * Bounds the retries of a request. It also bounds, as a whole, an append, a call of {@code
+   * decide} with all its tries, and each page of up to 1000 events of a read. The default is 30 s.
+   * Zero allows one try.
    */
   public ClientBuilder timeout(Duration time) {
     timeoutMs = Checks.millis(0, "timeout", time);
@@ -51,8 +59,10 @@ public final class ClientBuilder {
   }
 
   /**
-   * Calls of {@code decide} that conflict take turns, unless their queue stands still for this
-   * long. The default is 1 s.
+   * A call of {@code decide} reads, appends, and starts again if what it has read has changed. This
+   * client's calls that conflict on a stream or a query then queue up, and run one at a time. A
+   * call stops waiting, and runs anyway, if that queue stands still for this long. The default is 1
+   * s. With zero, no call waits.
    */
   public ClientBuilder turnTimeout(Duration time) {
     turnTimeoutMs = Checks.millis(0, "turnTimeout", time);
@@ -60,7 +70,8 @@ public final class ClientBuilder {
   }
 
   /**
-   * Limits the connections to each node. The default is 64. Projections and workers add their own.
+   * Limits the connections to each node. The default is 64. Blocking reads and the requests of a
+   * consumer group's workers use further connections, which don't count.
    */
   public ClientBuilder maxConnections(int count) {
     maxConnections = Checks.atLeast(1, "maxConnections", count);
@@ -68,8 +79,8 @@ public final class ClientBuilder {
   }
 
   /**
-   * If false, requests go to a node of the client's URLs, and not straight to their bucket's
-   * leader.
+   * By default, a request goes straight to the Raft leader of its stream's shard. If false, it goes
+   * to a node of the client's URLs, which forwards it if need be.
    */
   public ClientBuilder routes(boolean routes) {
     this.routes = routes;
@@ -88,12 +99,18 @@ public final class ClientBuilder {
     return this;
   }
 
+  /**
+   * Sets the callbacks that trace calls and add metadata to new events. The default does nothing.
+   */
   public ClientBuilder hooks(Hooks hooks) {
     this.hooks = Objects.requireNonNull(hooks);
     return this;
   }
 
-  /** Builds the client, which connects when it is first used. */
+  /**
+   * Builds the client, which connects when it is first used. The codec converts between the
+   * application's events and stored bytes.
+   */
   public <E> Client<E> build(Codec<E> codec) {
     return new Client<>(new Session(this), new Contention.Turns(turnTimeoutMs), codec);
   }

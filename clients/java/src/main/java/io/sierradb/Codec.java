@@ -4,7 +4,8 @@ import java.util.Optional;
 
 /**
  * Converts between an application's events and their stored payloads. {@link
- * io.sierradb.jackson.JsonCodec} does it by JSON.
+ * io.sierradb.jackson.JsonCodec} does it by JSON. A Payload has an event's type, its bytes, and
+ * their schema version, which counts from 1.
  */
 public interface Codec<E> {
   /** Passes types and bytes through. */
@@ -23,7 +24,10 @@ public interface Codec<E> {
 
   Payload encode(E event);
 
-  /** Returns nothing for a type that it doesn't know, such as {@code $erased}. */
+  /**
+   * Returns nothing for a type that it doesn't know, such as {@code $erased}, the placeholder of an
+   * erased event.
+   */
   Optional<E> decode(Payload payload);
 
   /**
@@ -33,12 +37,16 @@ public interface Codec<E> {
     return true;
   }
 
-  /** Is called when {@link Fold#of} skips an event of this unknown type. It may throw. */
+  /**
+   * Is called when a fold of {@link Fold#of}, which computes a state from events, skips one of this
+   * unknown type. It may throw to fail that fold.
+   */
   default void onSkipped(String type) {}
 
   /**
-   * Returns the highest schema version among its types. Metadata with a higher one can't be a copy
-   * of an event's, so it is refused instead of replaced.
+   * Returns the highest schema version among its types. An append overwrites the {@code
+   * schema_version} in a new event's metadata, which may be copied from a stored event. A higher
+   * one can't be such a copy, so the append is refused instead.
    */
   default int newestSchemaVersion() {
     return Integer.MAX_VALUE;

@@ -15,7 +15,9 @@ import java.util.regex.Pattern;
  *
  * <p>Every copy of a commit carries the same request key, by which the server knows a repeat. A
  * commit whose reply is lost is therefore simply sent again. With a command id, the server also
- * records that id, and reports a later commit with it as a repeat.
+ * records that id, and reports a later commit with it as a repeat. If the application chose the
+ * key, the option COMPAT makes the server also look for events that were stored with it by the
+ * older append commands.
  */
 final class Commit<E> {
   // At a command with more arguments, the server closes the connection, which would look like a
@@ -33,6 +35,11 @@ final class Commit<E> {
   private final Words clauses = new Words();
   private boolean isCallersKey;
 
+  /**
+   * Encodes the guards and the events. {@code added} is metadata for each event. It throws if a
+   * query's guard could never see the new events, or if an event's metadata has a schema version of
+   * the caller's own.
+   */
   Commit(
       Codec<E> codec,
       List<? extends NewEvent<? extends E>> events,
@@ -89,8 +96,9 @@ final class Commit<E> {
   }
 
   /**
-   * Cancels a stream's scheduled event, or returns false if there is none. Any append ends a
-   * schedule, and the expected version decides between this append and the scheduled event.
+   * Cancels a stream's scheduled event, or returns false if there is none. A schedule waits only
+   * while it is its stream's last event, so any append ends it, and the expected version decides
+   * between this append and the scheduled event.
    */
   static boolean cancel(Session session, String stream) {
     var cancelled = NewEvent.of(stream, new Payload("ScheduleCancelled", new byte[0]));
@@ -109,6 +117,10 @@ final class Commit<E> {
     }
   }
 
+  /**
+   * Sends the commit, unless it has nothing to store or check. A failed guard, which the server
+   * calls WRONGVER, is thrown as a conflict. The streams only choose the node and the connection.
+   */
   Outcome<E> send(Session session, long deadline) {
     if (clauses.bytes.isEmpty() && command == null) {
       return new Outcome<>(events, List.of(), 0, false);
@@ -151,7 +163,11 @@ final class Commit<E> {
     return streams;
   }
 
-  /** Parses the server's message, which names the failed guard by its index. */
+  /**
+   * Parses the server's message, which names the failed guard by its index. The number is the
+   * stream's version or a match's position. Only the guard of an expected version has a version
+   * other than EMPTY.
+   */
   private ConflictException conflictOf(String text, boolean isInDoubt) {
     Matcher found = CONFLICT.matcher(text);
     if (!found.lookingAt()) {

@@ -9,8 +9,9 @@ public final class ConflictException extends SierraException {
 
   /**
    * Why a guard, a condition of the commit, has failed: a stream has another VERSION, a query has a
-   * match at a POSITION, something that was read is ERASED, or a worker's TICKET for its delivery
-   * is no longer valid.
+   * match at a POSITION of the global order, something that was read is ERASED, or a worker's
+   * TICKET for its delivery is no longer valid. OTHER means that the server's message names no
+   * guard.
    */
   public enum Kind {
     VERSION,
@@ -45,7 +46,7 @@ public final class ConflictException extends SierraException {
     return kind;
   }
 
-  /** Returns the guard's stream, or the key of its query. */
+  /** Returns the guard's stream, or the stream by which its query names a partition key. */
   public Optional<String> source() {
     return Optional.ofNullable(source).map(Source::key);
   }

@@ -13,12 +13,12 @@ import java.util.Objects;
  * logs in and selects linearizable reads.
  *
  * <p>The connection counts as open only after an exchange whose replies were all read. After a
- * timeout or an interrupt its owner therefore closes it, so nobody gets another's reply. A failure
- * says whether the commands were sent: if not, they have had no effect.
+ * timeout, an interrupt or a pipeline with an error, its owner therefore closes it, so nobody gets
+ * another's reply. A failure says whether the commands were sent: if not, they have had no effect.
  */
 final class Connection {
   private static final String VERSION = "0.1.0";
-  // A connection that has just answered isn't checked, which saves a system call.
+  // A connection that has answered within this time isn't checked, which saves a system call.
   private static final long FRESH_NS = 500_000;
 
   private final Endpoint endpoint;
@@ -109,6 +109,7 @@ final class Connection {
     if (endpoint.clientName() != null) {
       greetings.add(new Words("CLIENT", "SETNAME", endpoint.clientName()));
     }
+    // The remaining greetings only name the library, so their errors are ignored.
     int required = greetings.size();
     greetings.add(new Words("CLIENT", "SETINFO", "LIB-NAME", "sierradb-java"));
     greetings.add(new Words("CLIENT", "SETINFO", "LIB-VER", VERSION));
@@ -121,8 +122,8 @@ final class Connection {
   }
 
   /**
-   * Throws the first error reply. A full node refuses a new connection with the code ERR, although
-   * that is temporary.
+   * Throws the first error reply. The parser gives such a reply as a RefusedException. A full node
+   * refuses a new connection with the code ERR, although that is temporary.
    */
   private static void check(List<Object> replies, boolean wasSent) throws Failure {
     for (Object reply : replies) {

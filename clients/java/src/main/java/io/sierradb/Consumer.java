@@ -17,14 +17,22 @@ import java.util.UUID;
  * <p>A lost reply or a failed release can leave strays: pending events that the worker doesn't
  * hold. The next fetch searches for them and gives them back, so that they needn't wait for their
  * lease to end.
+ *
+ * <p>XNACK releases an event. Its mode SILENT gives it back without counting the delivery, FAIL
+ * counts it, and FATAL parks the event as a dead letter.
  */
 final class Consumer {
-  // The time limit of a search for strays, which only saves the wait for their lease. A bucket that
-  // is down must not hold up the others.
+  // The time limit of a search for strays, which only saves the wait for their lease. A group may
+  // span several buckets (shards), and one that is down must not hold up the others.
   private static final long SEARCH_MS = 2000;
+  // These two are the server's limits for XNACK.
   private static final int REASON_MAX = 255;
   private static final long DELAY_MS_MAX = Duration.ofDays(7).toMillis();
 
+  /**
+   * An element of XREADGROUP's reply: a ticket {@code ID@...}, the count of deliveries, and the
+   * event.
+   */
   record Delivery(String ticket, int count, Reply row) {
     /** Returns the event's id in the group. */
     String id() {
@@ -73,6 +81,7 @@ final class Consumer {
       }
     }
     List<String> own = strays(blocks).stream().filter(id -> !held.contains(id)).toList();
+    // The new entries are pending too, so only a higher count shows strays.
     if (own.size() > entries.size()) {
       giveBack(own); // all of them, so that they come again in order
       return Optional.empty();
@@ -100,8 +109,8 @@ final class Consumer {
   }
 
   /**
-   * Releases an event as its handler's exception asks. After an outage, the release gets only
-   * SEARCH_MS.
+   * Releases an event as its handler's exception asks. If the handler or its commit has met an
+   * outage, the release gets only SEARCH_MS.
    */
   void fail(String ticket, Throwable failure) {
     if (failure instanceof RetryLaterException later) {
@@ -145,7 +154,10 @@ final class Consumer {
     }
   }
 
-  /** Returns the ids of all events under this consumer's name, but only if some may be strays. */
+  /**
+   * Returns the ids of up to a page of the events under this consumer's name, but only if some may
+   * be strays. An optional search gets only SEARCH_MS, and finds nothing in an outage.
+   */
   private List<String> strays(boolean isOptional) {
     if (!mayHaveStrays) {
       return List.of();
@@ -166,6 +178,9 @@ final class Consumer {
     }
   }
 
+  /**
+   * Makes a request outside the limit of connections, so that no renewal waits behind other calls.
+   */
   private Request request(Object... words) {
     return session.request(words).pooled(false).unless(loop::isStopped);
   }

@@ -30,7 +30,10 @@ final class Contention implements AutoCloseable {
     }
   }
 
-  /** Merging adds the counts, and removes the entry at 0 users. The turn is a fair semaphore. */
+  /**
+   * Merging adds the counts, and removes the entry at 0 users. The turn is a fair semaphore. Its
+   * {@code movedAt} is when a waiter last got the turn.
+   */
   private record Queue(int users, int marks, Places turn) {
     Queue plus(Queue other) {
       return users + other.users == 0

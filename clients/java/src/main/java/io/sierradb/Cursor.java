@@ -12,13 +12,17 @@ import java.util.Optional;
  * there. The server keeps nothing for it, so any page may be repeated or come from another node.
  * Connections are linearizable by default. A read that may be stale says so in its option STATE, or
  * else switches the connection's mode before and after.
+ *
+ * <p>A version counts a stream's events from 0, and a position is an event's place in the global
+ * order. A query selects events among the streams of one partition key, which {@code Keys.keyOf}
+ * derives from a stream's name.
  */
 final class Cursor<E> {
   static final int PAGE_EVENTS = 1000;
 
   /**
-   * How long a read blocks: well below a socket's timeout. It is also how long a loop may take to
-   * stop.
+   * How long a read blocks: well below a socket's timeout. It is also how long a worker or a
+   * projection may take to stop.
    */
   static final int BLOCK_MS = 500;
 
@@ -65,7 +69,11 @@ final class Cursor<E> {
     return !hasEnded && left > 0 && !(isBackwards && last == 0);
   }
 
-  /** Reads the next page, which may be empty although more follows. */
+  /**
+   * Reads the next page, which may be empty although more follows. The read is the pipeline's
+   * middle command. A query's reply has the position that it has reached. That of a source such as
+   * {@code $all} has {@code next}, the first position that it hasn't covered.
+   */
   List<Event<E>> page() {
     List<Words> commands =
         isLinearizable || withState

@@ -20,7 +20,8 @@ import java.util.Iterator;
 /**
  * A socket whose reads and writes end at a deadline, after a silence, and on an interrupt. A plain
  * one has only a timeout for each read. This one wraps a non-blocking channel, and closes it when a
- * wait runs out of time. It overrides only the methods that a connection and TLS use.
+ * wait runs out of time. It overrides only the methods that a connection and TLS use. Times are
+ * monotonic milliseconds.
  */
 final class DeadlineSocket extends Socket {
   // A channel copies all that it is offered into a buffer, which it keeps for the thread.

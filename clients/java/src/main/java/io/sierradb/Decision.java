@@ -18,7 +18,8 @@ import java.util.concurrent.ThreadLocalRandom;
  *
  * <p>With a command id, the server records the id, so the command takes effect once. Without one,
  * only the request key, by which the server knows a repeated commit, keeps a delayed copy of one
- * try from being stored beside a later try.
+ * try from being stored beside a later try. A conflict isn't {@code isFinal} if such a copy could
+ * still be stored.
  */
 final class Decision<E> {
   private static final long PAUSE_MS_MAX = 50;
@@ -75,6 +76,7 @@ final class Decision<E> {
         throw refusal;
       }
       Optional<Outcome<E>> outcome = commit(view, List.of());
+      // The refusal stands unless there was a conflict, or an earlier try has taken effect.
       if (outcome.filter(done -> !done.isRepeat() && done.events().isEmpty()).isPresent()) {
         throw refusal;
       }

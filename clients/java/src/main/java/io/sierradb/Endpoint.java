@@ -42,6 +42,7 @@ record Endpoint(
 
   static Endpoint parse(String text, ClientBuilder defaults) {
     Matcher url = URL.matcher(text);
+    // Each percent sign must begin an escape.
     require(url.matches() && !text.matches(".*%(?!\\p{XDigit}{2}).*"));
     Map<String, String> query = parseQuery(url.group("query"));
     var tls = new Tls(defaults.sslContext, query.get("ssl_ca_certs"));
@@ -66,6 +67,7 @@ record Endpoint(
         url.group("tls") == null ? null : tls);
   }
 
+  /** Returns these settings for another address, such as one that a node announces for a leader. */
   Endpoint at(String host, int port) {
     return new Endpoint(
         host,

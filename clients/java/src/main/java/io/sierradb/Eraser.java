@@ -16,7 +16,9 @@ import java.util.stream.Collectors;
  *
  * <p>An erasure hides content at once, and returns a receipt: the number of its entry in the
  * server's log. EERASED reports the entry up to which erased content is gone, so waiting means
- * polling until that entry reaches the receipt.
+ * polling until that entry reaches the receipt. A partition is a fixed part of one log. Its
+ * deletion log records each erasure, with the receipt as {@code entry}, and each trim, which only
+ * drops a stream's oldest events.
  */
 record Eraser(Session session) {
   /** The event types of the server's deletion log that erase content. A trim doesn't. */
@@ -121,7 +123,11 @@ record Eraser(Session session) {
     return done.plus(reply.get("erased").number(), reply.get("receipt").number());
   }
 
-  /** Returns the version of the stream's next event, counting trimmed ones. */
+  /**
+   * Returns the version of the stream's next event, counting trimmed ones. The option STATE adds
+   * the stream's first and last version. Without events, {@code last} is null and {@code first} is
+   * the next version.
+   */
   private long nextVersion(String stream) {
     if (!Source.of(stream).isStream()) {
       throw new IllegalArgumentException("only a stream can be erased, not " + stream);

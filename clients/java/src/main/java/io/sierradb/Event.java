@@ -14,7 +14,8 @@ import java.util.UUID;
 /**
  * A stored event. It wraps the row in which the server has returned it, whose columns are those of
  * FIELDS in that order, and decodes a field when it is asked for. The position is the event's place
- * in the global order.
+ * in the global order. An erased event has lost its content for good. A schedule is an event that
+ * waits until it is due.
  */
 public final class Event<E> implements Batch.Item<E> {
   static final List<String> FIELDS =
@@ -24,6 +25,7 @@ public final class Event<E> implements Batch.Item<E> {
   static final Words STREAM_FIELDS = new Words("FIELDS", FIELDS.size(), FIELDS);
   static final Words ALL_FIELDS = new Words("FIELDS", FIELDS.size() + 1, FIELDS, "stream_name");
 
+  // The libraries append events of these types. The server's own types begin with $.
   private static final Set<String> LIBRARY_TYPES = Set.of("ScheduleCancelled", "CommandHandled");
 
   private final Reply row;
@@ -64,7 +66,8 @@ public final class Event<E> implements Batch.Item<E> {
 
   /**
    * Decodes the payload. The result is empty if the codec doesn't know the type. Throws a {@link
-   * DecodingException} if the codec fails.
+   * DecodingException} if the codec fails. A fold's snapshot is decoded only by a codec of raw
+   * payloads.
    */
   public Optional<E> data() {
     if (isSnapshot() && !codec.mayDecodeAs(type(), Payload.class)) {
@@ -132,7 +135,10 @@ public final class Event<E> implements Batch.Item<E> {
     return fields;
   }
 
-  /** Tells the codec that a fold skips this event, unless it is one of the store's own. */
+  /**
+   * Tells the codec that a fold skips this event, unless it is one of the server's or the
+   * libraries' own. The codec may throw, so that no renamed type silently drops out of a state.
+   */
   void skip() {
     try {
       if (!type().startsWith("$") && !LIBRARY_TYPES.contains(type()) && !isSnapshot()) {

@@ -12,6 +12,9 @@ import java.util.stream.StreamSupport;
 /**
  * The result of {@code Client.read}: the events of a stream, a query or a key such as {@code $all}.
  * Each iteration reads anew, page by page. Each setter changes this object, and returns it.
+ *
+ * <p>{@code $all} has all events in their global order, and {@code $ce-}, {@code $et-} and {@code
+ * $tag-} those of one category of streams, type or tag.
  */
 public final class EventReader<E> implements Iterable<Event<E>> {
   private final Supplier<Cursor<E>> newCursor;

@@ -52,6 +52,9 @@ final class Failure extends Exception {
     return OLDER_SERVER.matcher(getMessage()).lookingAt();
   }
 
+  /**
+   * Converts the failure. RESTORED means that the store lacks events that a projection has seen.
+   */
   RefusedException asRefusal(Node node) {
     return code.equals("RESTORED")
         ? new RestoredException(getMessage(), node.address)

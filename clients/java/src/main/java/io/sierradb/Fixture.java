@@ -17,6 +17,10 @@ import java.util.regex.Pattern;
  * each stream and positions from 1. The decider reads them through the real view, whose loader here
  * filters that list. Its new events are checked as a commit would check them, and are returned
  * instead of stored.
+ *
+ * <p>A decision is a function that reads through a view and returns new events. A query sees the
+ * streams of one partition key, which {@code Keys.keyOf} derives from a name. {@code checkSees}
+ * throws if a query could never see the new events.
  */
 public final class Fixture<E> {
   private static final Pattern GLOB_PART = Pattern.compile("(?s)(\\[[^]]+])|\\\\?(.)");
@@ -54,6 +58,9 @@ public final class Fixture<E> {
     return decided;
   }
 
+  /**
+   * Builds a row of version, position, type, payload, metadata, tags, id, timestamp and due time.
+   */
   private Reply rowOf(NewEvent<? extends E> event) {
     Payload payload = codec.encode(event.data());
     Instant due = event.delay() == null ? event.due() : Instant.EPOCH.plus(event.delay());
@@ -70,6 +77,10 @@ public final class Fixture<E> {
     return new Reply((due == null ? words : words.add(due.toEpochMilli())).bytes);
   }
 
+  /**
+   * Filters the history. Its last position, bounds and token are dummies, since nothing is
+   * committed.
+   */
   private Loader.Read<E> load(Source source, long after) {
     Predicate<Event<E>> isRead =
         source.isQuery()

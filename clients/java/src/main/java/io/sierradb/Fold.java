@@ -28,8 +28,8 @@ public record Fold<S, E>(Supplier<S> initial, BiFunction<S, Event<E>, S> evolve)
   }
 
   /**
-   * Makes a fold over the events' decoded data. It skips erased events. The codec decides whether
-   * an unknown type is skipped or fails.
+   * Makes a fold over the events' decoded data. It skips erased events, which have lost their
+   * content. The codec decides whether an unknown type is skipped or fails.
    */
   public static <S, E> Fold<S, E> of(Supplier<S> initial, BiFunction<S, E, S> evolve) {
     return new Fold<>(

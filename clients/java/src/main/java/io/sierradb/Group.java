@@ -8,6 +8,9 @@ import java.util.function.Function;
 /**
  * A consumer group, which its workers create. Its filter, its order and its start count only at
  * that time. Each setter changes this object, and returns it.
+ *
+ * <p>The server shares the group's events among its workers. A group on many streams keeps the
+ * order of each partition key, which is common to the streams that are stored together.
  */
 public final class Group {
   final String key;
@@ -22,8 +25,8 @@ public final class Group {
   private Words filter = new Words();
 
   /**
-   * Takes a key such as {@code $et-OrderPlaced}, whose streams stay in order. A single stream is a
-   * queue without order.
+   * Takes a key such as {@code $et-OrderPlaced}, which has all events of that type and keeps each
+   * stream in order. A single stream is a queue without order.
    */
   public Group(String key, String name) {
     this.key = Objects.requireNonNull(key);
@@ -63,6 +66,7 @@ public final class Group {
     return this;
   }
 
+  /** If true, a new group gets only the events that are appended after its creation. */
   public Group skipsHistory(boolean skips) {
     skipsHistory = skips;
     return this;
@@ -82,7 +86,10 @@ public final class Group {
   /** What a worker must know of its group as the server has it. */
   record Terms(long leaseMs, boolean isByStream) {}
 
-  /** Creates the group, or else applies its settings and logs what differs. */
+  /**
+   * Creates the group. For an existing one, it logs a different order or filter. Only with {@code
+   * appliesSettings} does it also apply the settings, and log their changes.
+   */
   Terms setUp(Function<Words, Reply> ask) {
     var settings =
         new Words(
@@ -104,6 +111,8 @@ public final class Group {
       Session.LOG.warn("{} keeps its filter: another one needs a new group", this);
     }
     if (!appliesSettings) {
+      // The server reports 0 for a group without a lease of its own. The worker then assumes this
+      // object's.
       long ownMs = found.get("lease").number();
       return new Terms(ownMs > 0 ? ownMs : leaseMs, isByStream);
     }

@@ -29,7 +29,10 @@ record Guard(Source source, Words clause, long version) {
     return new Guard(Source.of(stream), new Words("INTACT", stream, token), EMPTY);
   }
 
-  /** With a token, nothing of the query's partition key may have been erased either. */
+  /**
+   * With a token, nothing of the query's partition key, the set of streams that it searches, may
+   * have been erased either.
+   */
   static Guard unless(Query query, long after, String token) {
     var words = new Words(Keys.keyOf(query.key()), "AFTER", after, query.words());
     return new Guard(
@@ -43,8 +46,10 @@ record Guard(Source source, Words clause, long version) {
   }
 
   /**
-   * Refuses a query whose partition key none of the events has, as when a hash tag was forgotten. A
-   * query sees only one partition key, so its condition would then never notice such events.
+   * Refuses a query whose partition key none of the events has, as when a hash tag was forgotten.
+   * That is the part of a stream's name in braces, from which the key is derived; without one, it
+   * is derived from the whole name. A query sees only one partition key, so its condition would
+   * then never notice such events.
    */
   void checkSees(List<? extends NewEvent<?>> events) {
     if (!source.isQuery() || source.query().isElsewhere() || events.isEmpty()) {

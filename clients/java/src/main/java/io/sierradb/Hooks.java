@@ -11,25 +11,26 @@ import java.util.concurrent.Callable;
 public interface Hooks {
   /**
    * Returns what is added to each new event, such as a {@code traceparent}. An append with the
-   * caller's key gets nothing, since a repeat would differ.
+   * caller's idempotency key gets nothing, since a repeat would differ.
    */
   default Map<String, ?> metadata() {
     return Map.of();
   }
 
   /**
-   * Encloses a {@code decide} or an {@code append} with all its tries. The stream is the command's
-   * scope, or the first event's, or null. It must pass on what {@code next} throws.
+   * Encloses a {@code decide} or an {@code append} with all its tries. The stream is that within
+   * which the command's id is unique, or that of an append's first event, or null. It must pass on
+   * what {@code next} throws.
    */
   default <T> T calling(String method, String stream, Callable<T> next) throws Exception {
     return next.call();
   }
 
-  /** Encloses a handler and its commit. */
+  /** Encloses a worker's call of its handler for this event, and the commit of the result. */
   default <T> T handling(Event<?> event, Callable<T> next) throws Exception {
     return next.call();
   }
 
-  /** Is called after each try. The error's code is null after a success. */
+  /** Is called after each try of a request. The error's code is null after a success. */
   default void onRequest(String command, String address, Duration time, String errorCode) {}
 }

@@ -64,7 +64,8 @@ final class Keys {
 
   /**
    * Returns the name of the stream that holds this stream's snapshots, or nothing if that name
-   * would be too long. Both have the same partition key, so an erasure's receipt covers both.
+   * would be too long. Snapshots are cached states of the stream. Both streams have the same
+   * partition key and so the same log, in which waiting for the later of two erasures covers both.
    */
   static Optional<String> snapshotStreamOf(String stream) {
     return Optional.of("folded-" + bareName(stream))

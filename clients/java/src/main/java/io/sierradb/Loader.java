@@ -11,7 +11,8 @@ interface Loader<E> {
   /**
    * A source's events, complete up to the version or position {@code last}. They may have come in
    * several reads. The state has the source's bounds from the newest read. The token is from the
-   * oldest, and lets a commit check that nothing was erased since.
+   * oldest, and lets a commit check that nothing was erased since. A stream is trimmed if it has
+   * lost its oldest events, and its first version is then above 0.
    */
   record Read<E>(List<Event<E>> events, long last, Reply state, String token) {
     boolean isTrimmed() {
@@ -31,9 +32,16 @@ interface Loader<E> {
     }
   }
 
+  /**
+   * Reads a stream after a version, or a query after a position in the global order. -1 is the
+   * start.
+   */
   Read<E> load(Source source, long after);
 
-  /** Returns the cache of a fold's state over this stream. A test's history has none. */
+  /**
+   * Returns the cache of the state that a fold computes from this stream's events. A test's history
+   * has none.
+   */
   default <S> Optional<SnapshotCache<S, E>> cacheOf(
       String stream, Fold<S, E> fold, Snapshots<S> snapshots) {
     return Optional.empty();

@@ -8,6 +8,9 @@ import java.util.concurrent.ConcurrentHashMap;
  * The life cycle of one running worker or projection, as three futures. Closing completes {@code
  * stop}, and a shutdown whose time has run out also completes {@code cutoff}. {@link #run}
  * completes {@code ended} when the loop's work returns or throws.
+ *
+ * <p>A worker calls the application's handlers for a consumer group's events, and a projection
+ * passes it batches of events.
  */
 final class Loop {
   /** Completes when the loop should begin nothing new. */

@@ -12,6 +12,9 @@ import java.util.concurrent.ConcurrentHashMap;
  * <p>Both {@link #close} and {@link #shutDown} tell each loop to stop, and wait for it to end. Only
  * a shutdown cuts a loop off when the time has run out, which interrupts its handlers. A thread
  * that belongs to a loop never waits for that loop, since it would wait for itself.
+ *
+ * <p>A Loop has three futures. Its worker or projection obeys {@code stop} and {@code cutoff}, and
+ * completes {@code ended}. To give an event back is to release it for another worker.
  */
 final class Loops {
   static final Duration TIMEOUT = Duration.ofSeconds(10);
@@ -31,7 +34,10 @@ final class Loops {
     loop.ended.thenRun(() -> running.remove(loop));
   }
 
-  /** Stops the loops, and waits up to TIMEOUT for them. Handlers that take longer go on. */
+  /**
+   * Stops the loops, and waits up to TIMEOUT for them, unless the caller belongs to one. Handlers
+   * that take longer go on.
+   */
   void close() {
     long until = Time.now() + TIMEOUT.toMillis();
     List<Loop> loops = stop();

@@ -105,8 +105,9 @@ public final class Metadata {
   }
 
   /**
-   * Throws if this states a schema version of the caller's own, which would be overwritten. One
-   * that is from a stored event, or that the codec has, is taken for a copy and may be replaced.
+   * Throws if this states a schema version above 1 of the caller's own, which the payload's would
+   * overwrite. One that is from a stored event, or that the codec has, is taken for a copy and may
+   * be replaced.
    */
   void refuseOwnVersion(Payload payload, Codec<?> codec) {
     int stated = origin == Origin.EVENT ? 1 : schemaVersion();

@@ -8,7 +8,8 @@ import java.util.function.LongSupplier;
 /**
  * A fair semaphore whose waiters can extend their time without losing their place in the queue.
  *
- * <p>It limits a node's connections, and gives commands their turns. A released place goes straight
+ * <p>It limits the connections to a node, and lets conflicting calls of {@code decide} run one at a
+ * time. A place is a permit, and times are monotonic milliseconds. A released place goes straight
  * to the first waiter: removal from {@code waiters} is the grant. So {@code free} is above 0 only
  * while nobody waits.
  */

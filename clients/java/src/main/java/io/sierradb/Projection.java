@@ -18,7 +18,11 @@ import java.util.function.BooleanSupplier;
  * <p>A checkpoint is a position in the global order, and the id of the store's history. Each
  * request scans from the last reply's checkpoint, so a failed one is repeated without skipping an
  * event. Once the projection has caught up, the server blocks until there are new events. Records
- * of the server's deletion log become erasures in the batch.
+ * of the server's deletion log become erasures in the batch, which tell the read model that events
+ * have lost their content. Each restore begins a new history.
+ *
+ * <p>A started projection is a Loop: closing stops it, and a shutdown whose time has run out
+ * completes its {@code cutoff}.
  */
 public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
   /** Applies one batch to a read model. */
@@ -67,7 +71,10 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
     return this;
   }
 
-  /** If true, batches end only between transactions. */
+  /**
+   * If true, batches end between transactions, unless that takes the server over 1000 further
+   * events or a second of waiting.
+   */
   public Projection<E> wholeTransactions(boolean isWhole) {
     this.isWhole = isWhole;
     return this;
@@ -202,6 +209,10 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
     }
   }
 
+  /**
+   * Converts a record of the deletion log. For each stream, it has the {@code erased} versions, or
+   * {@code erased_below} if all below that version are erased.
+   */
   private List<Batch.Erasure<E>> erasuresIn(Event<E> deletion) {
     var erasures = new ArrayList<Batch.Erasure<E>>();
     for (Object entry : (List<?>) deletion.metadata().asMap().get("streams")) {
@@ -220,8 +231,9 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
   }
 
   /**
-   * Tells whether this projection may have had events of the stream. Only a category can be ruled
-   * out, because nothing tells the type or the tags that an erased event had.
+   * Tells whether this projection may have had events of the stream. Only a category {@code
+   * $ce-NAME}, the streams that begin with NAME and a dash or a colon, can be ruled out, because
+   * nothing tells the type or the tags that an erased event had.
    */
   private boolean mayHave(String stream) {
     String named = "$ce-" + Keys.bareName(stream);

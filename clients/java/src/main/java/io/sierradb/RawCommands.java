@@ -5,7 +5,8 @@ import java.util.Locale;
 
 /**
  * Implements {@code Client.execute}, which sends an application's own commands as one pipeline.
- * They are all treated as writes. If any word is BLOCK, they count for no limit of connections.
+ * They are all treated as writes: they are sent again after a lost reply, and the outcome is
+ * unknown if no reply comes. If any word is BLOCK, they count for no limit of connections.
  */
 final class RawCommands {
   private RawCommands() {}
@@ -18,8 +19,10 @@ final class RawCommands {
   }
 
   /**
-   * Refuses commands that would leave state on their connection. Connections are pooled, so the
-   * next call may get another connection, and another caller this one.
+   * Refuses these commands, which would leave state on their connection: logins, RESET,
+   * subscriptions, a change of read consistency, and MULTI or WATCH without a later EXEC. Others,
+   * such as CLIENT SETNAME, aren't noticed. Connections are pooled, so the next call may get
+   * another connection, and another caller this one.
    */
   private static void checkStateless(List<Words> commands) {
     boolean isOpen = false;

@@ -13,11 +13,14 @@ import java.util.TreeMap;
  * appends to, is read backwards first. If that doesn't yield them all, {@code $all} is read in both
  * directions, as far as DISTANCE_MAX. The result is either the whole transaction or a
  * MissingEventsException.
+ *
+ * <p>A row begins with the event's version and position. ESCAN reads from its start towards the end
+ * "+" or "-", and for {@code $all} returns {@code next}, the position at which to continue.
  */
 final class Recall {
   private static final int PAGE_EVENTS = 100;
-  // A transaction's events of one partition key have consecutive positions, unless there are more
-  // than this.
+  // A transaction's events of one partition key lie within this many positions, unless there are
+  // more than this number divided by the store's number of shards.
   private static final long RUN_MAX = 4096;
   // Its events of other keys are searched within this many nanoseconds, in both directions.
   private static final long DISTANCE_MAX = 60_000_000_000L;

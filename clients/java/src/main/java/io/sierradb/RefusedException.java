@@ -26,6 +26,7 @@ public sealed class RefusedException extends SierraException permits RestoredExc
     return address;
   }
 
+  /** Throws this exception again, unless it has the code that the caller handles. */
   void throwUnless(String expectedCode) {
     if (!code.equals(expectedCode)) {
       throw this;

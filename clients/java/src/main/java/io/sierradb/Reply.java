@@ -16,8 +16,8 @@ record Reply(Object value) {
   static final Reply NULL = new Reply(null);
 
   /**
-   * Returns the number of a read's token or a projection's checkpoint. Both are a number that
-   * rises, an at sign, and more.
+   * Returns the number before the at sign of a read's token or a projection's checkpoint. The
+   * server makes both, and the higher number is the newer one.
    */
   static long leadingNumber(String text) {
     return Long.parseLong(text.split("@")[0]);

@@ -19,6 +19,10 @@ import java.util.function.Supplier;
  * <p>Each try first takes a place: one of its node's limited connections. On a busy node it must
  * also pass the smaller share of its bucket, a shard of the store, so that a stopped bucket can't
  * take all places.
+ *
+ * <p>A Failure classes an error by its code. Those of an absent leader, a timeout or a broken
+ * connection are temporary. A final one, such as a failed condition, is one that the earlier copy
+ * must also have got. {@code until} ends a try, and {@code deadline} the retries.
  */
 final class Request {
   private static final long PAUSE_MS_MIN = 10;
@@ -200,6 +204,10 @@ final class Request {
     }
   }
 
+  /**
+   * Returns the refusal if the request should be sent again. A node that is too old for the command
+   * is retried only for a write in doubt, whose outcome another node may tell.
+   */
   private RefusedException throwUnlessTemporary(Failure failure) {
     RefusedException refusal = failure.asRefusal(node);
     boolean isTemporary = failure.isTemporary();

@@ -1,6 +1,10 @@
 package io.sierradb;
 
-/** The store was restored or replaced, and lacks events that the projection has seen. */
+/**
+ * The store was restored or replaced, and lacks events that the projection, a reader that resumes
+ * from its stored place in the global order, has seen. The server's text begins with a position in
+ * that order.
+ */
 public final class RestoredException extends RefusedException {
   private static final long serialVersionUID = 1;
 

@@ -15,6 +15,10 @@ import java.util.concurrent.ConcurrentHashMap;
  * lead elsewhere from here, even to another store. So a node is used as a leader only after it has
  * named the boot id that the listed nodes have for that leader. The search for it avoids a node
  * that has failed, for a time that doubles.
+ *
+ * <p>The table's {@code leaders} are by bucket, and its {@code boots} by node index. A stream's
+ * bucket is its partition, which follows from its name, modulo the number of buckets. A name that
+ * begins with $ has no single bucket.
  */
 final class Router {
   private static final long TABLE_MS = 5000;

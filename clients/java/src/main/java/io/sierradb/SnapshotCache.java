@@ -23,6 +23,10 @@ import java.util.function.LongFunction;
  * event is still the same and its token is accepted; otherwise the fold starts from the first
  * event. The commit that stores a snapshot has the same guard, so no snapshot is stored of content
  * that is already erased.
+ *
+ * <p>A fold computes a state from events. A position is an event's place in the global order. A
+ * stream's first version rises when its oldest events are dropped, which also ends a snapshot's
+ * use.
  */
 record SnapshotCache<S, E>(
     Session session,
@@ -115,7 +119,8 @@ record SnapshotCache<S, E>(
 
   /**
    * Tells whether another fold has stored this snapshot. One from another language or an older
-   * library is judged only by its shape.
+   * library is judged only by its shape: it needs the initial state's kind of JSON value, and all
+   * its keys.
    */
   private boolean isOfOtherFold(Event<Payload> snapshot, String own) {
     if (snapshot.metadata().asMap().get("fold") instanceof String stated
@@ -153,6 +158,7 @@ record SnapshotCache<S, E>(
     Session.LOG.warn("the snapshot of {} {}: {}", stream, what, why.getMessage(), why);
   }
 
+  /** Returns false if the server refuses the token. Without events, the commit only checks it. */
   private boolean commitIfIntact(String token, List<NewEvent<Payload>> events) {
     var commit = new Commit<>(Codec.RAW, events, List.of(Guard.intact(stream, token)), Map.of());
     commit.retries = events.isEmpty(); // a new snapshot must hold up no command

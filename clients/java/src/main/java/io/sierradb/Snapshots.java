@@ -4,8 +4,9 @@ import java.util.Objects;
 import java.util.function.Function;
 
 /**
- * Says how a fold's state is cached in snapshots. The state needs {@code equals}, as a record has,
- * because each snapshot is loaded again and compared before it is stored.
+ * Says how the state that a fold computes from a stream's events is cached in snapshots. The state
+ * needs {@code equals}, as a record has, because each snapshot is loaded again and compared before
+ * it is stored.
  *
  * @param schema names the state, as in "balance 1". It must change with the state or its fold
  * @param every after how many events a snapshot is stored

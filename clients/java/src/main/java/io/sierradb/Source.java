@@ -2,7 +2,9 @@ package io.sierradb;
 
 /**
  * What is read: a stream, a key such as {@code $all} that has many streams in their global order,
- * or a query on the partition key of the stream {@code key}.
+ * or a query on the streams that are stored under the same partition key as the stream {@code key}.
+ * The keys {@code $ce-}, {@code $et-} and {@code $tag-} have the events of one category of streams,
+ * type or tag.
  */
 record Source(String key, Query query) {
   static Source of(String key) {

@@ -12,7 +12,9 @@ import java.util.Optional;
  * <p>Each read returns a token, by which the commit checks that nothing of it has been erased
  * since. The commit also checks that nothing was added, so a command may read stale data at first,
  * and keep its events for the next try. After a conflict it reads only what is new, linearizably.
- * On a contended source, it first waits for its turn among this client's commands.
+ * On a contended source, it first waits for its turn among this client's commands. A source is
+ * contended once {@code contention.note} has seen its last event change between two reads of a
+ * command.
  *
  * <p>A handler's {@code contention} is null. It may act outside the store, so its reads are always
  * linearizable, and reuse nothing.
@@ -85,8 +87,8 @@ final class StoreLoader<E> implements Loader<E> {
   }
 
   /**
-   * Joins two reads, without the events that were trimmed meanwhile. The older token is kept, so
-   * the commit checks the older events too.
+   * Joins two reads, without the events that a trim has dropped from the stream's start meanwhile.
+   * The older token is kept, so the commit checks the older events too.
    */
   private Read<E> join(Read<E> older, Read<E> newer) {
     var events = new ArrayList<>(older.events());

@@ -8,8 +8,9 @@ import java.util.function.BooleanSupplier;
 /**
  * Iterates over a stream's events as they come, through any outage. Each iteration begins anew.
  *
- * <p>It polls with a blocking ESCAN from the next version, which moves only with a reply. A failed
- * request is therefore repeated without skipping an event.
+ * <p>It polls with a blocking ESCAN, a read of a range of versions, which count the stream's events
+ * from 0. The next version moves only with a reply. A failed request is therefore repeated without
+ * skipping an event.
  */
 public final class Subscription<E> implements Iterable<Event<E>>, AutoCloseable {
   private final Session session;

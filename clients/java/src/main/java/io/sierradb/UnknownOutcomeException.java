@@ -2,7 +2,10 @@ package io.sierradb;
 
 import java.util.Optional;
 
-/** The request may have taken effect. Repeat it with the same key or command id. */
+/**
+ * The request may have taken effect, but no reply has told. Repeat it with the same idempotency key
+ * or command id, so that it takes effect only once.
+ */
 public final class UnknownOutcomeException extends SierraException {
   private static final long serialVersionUID = 1;
 

@@ -18,6 +18,10 @@ import java.util.function.BooleanSupplier;
  * stream must still have the same last version, and a query must have no match after the position
  * that its read reached. Each read also yields a token, by which the server checks that nothing of
  * it has been erased since. For a stream that is read twice, the older version and token count.
+ *
+ * <p>A version counts a stream's events from 0, and a position is an event's place in the global
+ * order. A query selects events among the streams of one partition key. A stream is trimmed if it
+ * has lost its oldest events.
  */
 public final class View<E> {
   // The erasures of a query with more streams are guarded by its partition key as a whole.
@@ -160,6 +164,7 @@ public final class View<E> {
     }
   }
 
+  /** Returns the older token. Tokens begin with a number that rises. */
   private static String older(String token, String other) {
     return Reply.leadingNumber(other) < Reply.leadingNumber(token) ? other : token;
   }

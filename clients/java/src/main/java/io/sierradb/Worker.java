@@ -9,6 +9,10 @@ import java.util.function.Supplier;
  * Handles a consumer group's events on threads of its own, through any outage. An event is
  * acknowledged in the commit that stores its handler's new events. Each setter changes this object,
  * and returns it.
+ *
+ * <p>This class has the settings and the life cycle, and a WorkerRun does the work. If a handler
+ * throws, its event is delivered again later, as the group's settings say. {@code runs} stops this
+ * worker's runs and waits for them.
  */
 public final class Worker<E> implements Runnable, AutoCloseable {
   /** What one run's threads share. */

@@ -132,7 +132,8 @@ final class WorkerRun<E> {
 
   /**
    * Removes a running event, unless that has been done, and gives back the events that must wait
-   * for it. The failure is null if the handler hasn't failed.
+   * for it. The failure is null if the handler hasn't failed. An event that has neither failed nor
+   * been acknowledged was lost to another worker.
    */
   void release(Held held, boolean isAcknowledged, Throwable failure) {
     Optional<List<Held>> later = backlog.remove(held, isAcknowledged);
@@ -173,7 +174,10 @@ final class WorkerRun<E> {
     return timer.schedule(both, ms, TimeUnit.MILLISECONDS);
   }
 
-  /** Pauses after an outage. Any other exception ends the worker. */
+  /**
+   * Runs the work, and pauses after an outage. Any other exception ends the worker, and so does an
+   * outage if the worker doesn't follow, that is, if it ends when no event is ready.
+   */
   void throughOutage(Runnable work) {
     try {
       work.run();
@@ -196,6 +200,10 @@ final class WorkerRun<E> {
     }
   }
 
+  /**
+   * Fetches into the backlog, and first creates the group if need be. An empty Optional from the
+   * consumer means that the fetch must be repeated, and so doesn't show that the group is drained.
+   */
   private void fetch(long seenChanges) {
     if (terms == null) {
       terms = consumer.setUp();
@@ -224,7 +232,8 @@ final class WorkerRun<E> {
 
   /**
    * Returns the event's ordering key. A group on a single stream has no order, so each event is its
-   * own key.
+   * own key. A group whose key begins with $ spans streams. It orders each stream or each partition
+   * key, which is common to the streams that are stored together.
    */
   private String keyOf(Consumer.Delivery delivery) {
     String key = settings.group().key;

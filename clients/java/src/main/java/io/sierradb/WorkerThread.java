@@ -20,7 +20,9 @@ import java.util.concurrent.atomic.AtomicBoolean;
  *
  * <p>The handler reads through a view, which turns its reads into guards that the commit must pass.
  * The acknowledgement is one more guard: its ticket is valid only while this delivery has the
- * event. After a conflict on a read, the handler is called again.
+ * event. After a conflict on a read, the handler is called again. A handler without new events
+ * needs only the acknowledgement if it has read nothing, or once the loader no longer {@code
+ * confirms}, which is after five conflicts.
  *
  * <p>Before a shutdown's time is over, the thread is interrupted only while {@code call} is set,
  * and the flag is cleared afterwards. So only the handler is interrupted, and finished work can
@@ -81,7 +83,10 @@ final class WorkerThread<E> extends Thread {
     }
   }
 
-  /** Calls the handler, and acknowledges or releases its event. */
+  /**
+   * Calls the handler, and acknowledges or releases its event. The event is skipped if the renewal
+   * of its expired lease shows that another worker has it.
+   */
   private void settle(Held held) {
     var event =
         new Event<>(

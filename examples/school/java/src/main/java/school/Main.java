@@ -33,6 +33,7 @@ public class Main {
         System.out.println(report.update());
         return;
       }
+      // This consumer group gets the events of the type FeeOverdue, from all streams.
       var places = new Group("$et-FeeOverdue", "places");
       var worker = db.worker(places, School::freePlace).concurrency(4).start();
       if (List.of(args).contains("serve")) {

@@ -12,8 +12,9 @@ import org.springframework.transaction.support.TransactionTemplate;
 
 /**
  * The school example's read model: each student's email and balance, in the tables of schema.sql. A
- * projection reads all events in batches from the stored checkpoint. A batch also has erasures, and
- * one in a student's stream clears the email.
+ * projection reads all events in batches from the stored checkpoint. The checkpoint says how far it
+ * has read, and {@code batch.after()} is the one that a batch follows. A batch also has erasures,
+ * which say that events have lost their content. One in a student's stream clears the email.
  */
 @Component
 record Report(Client<SchoolEvent> db, JdbcTemplate sql, TransactionTemplate transactions) {

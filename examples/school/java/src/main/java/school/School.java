@@ -64,7 +64,10 @@ final class School {
     };
   }
 
-  /** Any event in the deadline's stream cancels its schedule. */
+  /**
+   * A schedule has the type $scheduled, and waits only while it is its stream's last event. So
+   * FeePaid cancels it.
+   */
   static Decider<SchoolEvent, Refused> payFee(String student, String course) {
     String stream = deadlineOf(student, course);
     return view -> {
@@ -82,7 +85,10 @@ final class School {
         .toList();
   }
 
-  /** The hash tag puts all places under the partition key that the query reads. */
+  /**
+   * The hash tag in braces gives all places the partition key "school", whose streams the query
+   * reads. It selects a course's Enrolled and Expired by their tag.
+   */
   private static NewEvent<SchoolEvent> placeEvent(
       String student, String course, BiFunction<String, String, SchoolEvent> kind) {
     String stream = "place-" + student + "-" + course + "{school}";

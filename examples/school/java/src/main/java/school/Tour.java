@@ -14,6 +14,10 @@ import school.School.Refused;
  * submitted twice but made once, a transfer, enrolments, and an erasure. A course has two places,
  * so Eve is refused until Bob's expires: his fee is overdue after a second, and the caller's worker
  * then frees his place.
+ *
+ * <p>{@code decide} stores the events that a rule returns, and only once for a CommandId. Ann keeps
+ * 90 after her coffee, and Bob can't pass on 31 of his 30. Erasing Bob's stream removes his email
+ * from the report, and {@code waitUntilGone} waits until no disk has it.
  */
 final class Tour {
   private Tour() {}

@@ -13,6 +13,9 @@ import tools.jackson.databind.ObjectMapper;
  * Stores the records of a sealed interface as JSON, by delegating to {@link JsonCodec}, which new
  * programs should use directly. This codec needs Jackson 3, always writes the newest schema
  * version, and only warns of renamed fields and types.
+ *
+ * <p>It refuses a new event that wouldn't be read back without loss. An upcaster turns the JSON of
+ * one schema version into that of the next.
  */
 public final class JacksonCodec<E> implements Codec<E> {
   private final ObjectMapper mapper;
@@ -23,7 +26,9 @@ public final class JacksonCodec<E> implements Codec<E> {
     this.codec = codec;
   }
 
-  /** Makes a codec with the default mapper, which {@link JsonCodec#of(Class)} describes. */
+  /**
+   * Makes a codec with the default mapper, which sorts maps and stores a BigDecimal as a string.
+   */
   public static <E> JacksonCodec<E> of(Class<E> sealed) {
     return of(sealed, new Jackson3().mapper);
   }
@@ -46,7 +51,10 @@ public final class JacksonCodec<E> implements Codec<E> {
     return new JacksonCodec<>(mapper, codec.unchecked());
   }
 
-  /** Caches a state after every 100 events. See {@link Snapshots} for the schema. */
+  /**
+   * Returns options that cache a stream's computed state after every 100 events. The schema names
+   * that state, as in "balance 1", and must change with it.
+   */
   public <S> Snapshots<S> snapshots(Class<S> state, Object schema) {
     return codec.snapshots(state, schema);
   }

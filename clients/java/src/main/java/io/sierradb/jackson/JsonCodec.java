@@ -20,7 +20,9 @@ import org.slf4j.LoggerFactory;
  * otherwise by Jackson 2. An event's type is its record's simple name, or its {@link JsonTypeName}.
  *
  * <p>It refuses an event that wouldn't be read back without loss, with an IllegalArgumentException.
- * It fails on a field that looks renamed, and in a fold on an unknown type. A codec is immutable.
+ * It fails on a field that looks renamed: the stored JSON has an unknown name, and lacks a field
+ * that then gets Java's default. It also fails on an unknown type in a fold, which computes a state
+ * from events. A codec is immutable.
  *
  * <p>A stored event has a schema version, from 1. Decoding runs the upcasters, functions that each
  * turn one version's JSON into the next. Encoding writes the version that {@link #writing} has
@@ -116,7 +118,10 @@ public final class JsonCodec<E> implements Codec<E> {
     return new JsonCodec<>(this, false);
   }
 
-  /** Caches a state after every 100 events. See {@link Snapshots} for the schema. */
+  /**
+   * Returns options that cache a stream's computed state after every 100 events. The schema names
+   * that state, as in "balance 1", and must change with it.
+   */
   public <S> Snapshots<S> snapshots(Class<S> state, Object schema) {
     return new Snapshots<>(schema, 100, json::write, bytes -> json.read(bytes, state));
   }
@@ -125,6 +130,7 @@ public final class JsonCodec<E> implements Codec<E> {
   public Payload encode(E event) {
     Schema<E> schema = schemaOf(event.getClass());
     String type = schema.writtenType();
+    // The written version is 0 until the application has chosen one.
     int version = schema.writtenVersion() == 0 ? schema.newest() : schema.writtenVersion();
     if (schema.writtenVersion() == 0 && version > 1) {
       doubt(
@@ -149,6 +155,7 @@ public final class JsonCodec<E> implements Codec<E> {
     }
     byte[] stored = payload.bytes().length == 0 ? NO_FIELDS : payload.bytes();
     byte[] bytes = schema.upcast(stored, payload.schemaVersion());
+    // This gives null if the JSON has a name that the class doesn't know.
     E event = json.readIfKnown(bytes, schema.kind());
     if (event == null) {
       event = json.read(bytes, schema.kind());

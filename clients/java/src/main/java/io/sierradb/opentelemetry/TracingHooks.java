@@ -23,6 +23,10 @@ import java.util.regex.Pattern;
  * Traces decisions, appends and workers' handlers as OpenTelemetry spans. New events get the {@code
  * traceparent} of the current span, and a handler's span is a child of its event's. It needs {@code
  * opentelemetry-api}.
+ *
+ * <p>A decision is a call of {@code Client.decide}, and a handler is the function that a consumer
+ * group's worker calls for each event. The trace context travels in the events' metadata. A handler
+ * throws RetryLaterException to postpone its event, which is no error of its span.
  */
 public class TracingHooks implements Hooks {
   private static final Pattern CATEGORY = Pattern.compile("(?:\\{[-\\p{XDigit}]{36}})?([^-:{]*)");
@@ -87,7 +91,10 @@ public class TracingHooks implements Hooks {
     }
   }
 
-  /** A span's name must not contain an id, so it has only the first part of the stream's name. */
+  /**
+   * A span's name must not contain an id, so it has only the first part of the stream's name. A
+   * leading UUID in braces states a partition key, and is skipped.
+   */
   private static String categoryOf(String stream) {
     Matcher name = CATEGORY.matcher(stream);
     return name.lookingAt() ? name.group(1) : "";

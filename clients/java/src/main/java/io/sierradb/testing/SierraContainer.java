@@ -10,8 +10,8 @@ import org.testcontainers.containers.wait.strategy.AbstractWaitStrategy;
 import org.testcontainers.utility.DockerImageName;
 
 /**
- * Runs an empty node for an application's tests, from an image of the server. It has the settings
- * of a {@link TemporaryNode} and a random password, and needs Testcontainers.
+ * Runs an empty node for an application's tests, from an image of the server. It has one shard,
+ * allows erasure, has a random password unless the settings give one, and needs Testcontainers.
  */
 public final class SierraContainer extends GenericContainer<SierraContainer> {
   private static final int PORT = 9090;

@@ -9,8 +9,9 @@ import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
 
 /**
- * Runs a {@link TemporaryNode} for JUnit 5. With {@code @RegisterExtension} on a static field, a
- * class's tests share it. On an instance field, each test has its own.
+ * Runs a {@link TemporaryNode}, an empty server in a temporary folder, for JUnit 5. With
+ * {@code @RegisterExtension} on a static field, a class's tests share it. On an instance field,
+ * each test has its own.
  */
 public final class SierraExtension
     implements BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback {

@@ -18,8 +18,8 @@ import java.util.function.BooleanSupplier;
 
 /**
  * Runs an empty node for an application's tests, on a free port and in a temporary folder. It has
- * one bucket, and allows erasure. Its program is the system property {@code sierradb.program}, or
- * else {@code sierradb} in the PATH.
+ * one bucket (shard), no web console, and allows the erasure of any stream. Its program is the
+ * system property {@code sierradb.program}, or else {@code sierradb} in the PATH.
  */
 public final class TemporaryNode implements AutoCloseable {
   private static final Duration START_MAX = Duration.ofMinutes(2);

@@ -57,6 +57,11 @@ public final class Bank {
     threads.shutdownNow();
   }
 
+  /**
+   * Folds the balance, with a snapshot every 20 events, and appends the debit unless the account
+   * has changed meanwhile. The hook gives each try other metadata, which must not keep a repeat
+   * from being recognised.
+   */
   private static void debit(Client<Movement> db, String[] words) {
     String source = words[1];
     var debit = new Debited(words[0], words[2], Integer.parseInt(words[3]));

@@ -41,6 +41,7 @@ import tools.jackson.databind.json.JsonMapper;
 public final class Bench {
   record Added(String text) {}
 
+  // The JSON has 200 bytes.
   private static final Added ADDED = new Added("x".repeat(189));
   private static final JsonCodec<Added> CODEC = JsonCodec.of(Added.class);
   private static final List<String> FIELDS =
@@ -131,6 +132,10 @@ public final class Bench {
     return size;
   }
 
+  /**
+   * Sends the library's two commands. ESCAN's reply is a flat map, with the token against erasures
+   * at index 9 and the events at 11. ECOMMIT fails with WRONGVER if the stream has changed.
+   */
   private void plainCycle(Connection plain, String stream) {
     List<?> page =
         ask(
@@ -173,6 +178,7 @@ public final class Bench {
     }
   }
 
+  /** Reads all pages. Each reply is a flat map of has_more, next and events. */
   private long plainReplay(Connection plain) {
     long size = 0;
     for (Object start = "-"; start != null; ) {
@@ -199,6 +205,7 @@ public final class Bench {
     long size = 0;
     for (Object item : rows) {
       var row = (List<?>) item;
+      // A row has the columns of FIELDS.
       if (new String((byte[]) row.get(2), UTF_8).equals("Added")) {
         size += json.readValue((byte[]) row.get(3), Added.class).text.length();
       }

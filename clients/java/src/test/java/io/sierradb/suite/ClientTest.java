@@ -70,6 +70,10 @@ import tools.jackson.databind.node.ObjectNode;
  * last an hour, so that none ends a wait in a test. A decision guards at most 1000 streams one by
  * one, and a connection's buffer has 16384 bytes; the tests with numbers near these cross those
  * limits.
+ *
+ * <p>A version counts a stream's events from 0. An erased event keeps its version, but has no data.
+ * BALANCE sums the cents of a stream's or a query's events. A query sees the streams that have its
+ * key in braces. A worker with {@code follow(false)} ends when no event is ready.
  */
 @Timeout(120)
 @EnabledIfSystemProperty(named = "sierradb.program", matches = ".+")
@@ -104,6 +108,7 @@ final class ClientTest {
     raw.append(NewEvent.of(stream, new Payload(type, text.getBytes(UTF_8))));
   }
 
+  /** Asserts that the mistake throws with this text, and never shows the password "se#cret". */
   private static void fails(String text, Executable mistake) {
     String message = assertThrows(Exception.class, mistake).getMessage();
     assertTrue(message.contains(text) && !message.contains("cret"), message);
@@ -133,6 +138,10 @@ final class ClientTest {
         events.get(0).payload().text());
   }
 
+  /**
+   * A codec with an upcaster writes schema version 2, which the plain one can't read. Copied
+   * metadata must not carry that version into a new event.
+   */
   @Test
   void upcastsAndRefusesNewerSchemas() {
     var newer =
@@ -184,6 +193,7 @@ final class ClientTest {
                             view.fold("mistakes", withoutEquals, snapshots).intValue()))));
     fails("their EXEC", () -> db.execute(List.of("watch", "mistakes")));
     fails("shared connection", () -> db.execute(List.of("ECONSISTENCY", "NODE")));
+    // Each event takes four arguments, and the server allows 2^20 in a command.
     fails("too many", () -> db.append(Collections.nCopies(300_000, event)));
     fails("checkpoint", () -> db.project("$all", null));
     fails("must be sealed", () -> JacksonCodec.of(Runnable.class));
@@ -194,6 +204,9 @@ final class ClientTest {
     assertEquals(1, db.read("mistakes").toList().size());
   }
 
+  /**
+   * The only connection must be free again, and must not give a later read an earlier one's reply.
+   */
   @Test
   void interruptedCallsLeaveNeitherRepliesNorPlacesBehind() throws Exception {
     try (var narrow = builder(NODE.url()).maxConnections(1).build(CODEC)) {
@@ -229,6 +242,7 @@ final class ClientTest {
       var call =
           new Call<>(() -> assertThrows(UnknownOutcomeException.class, () -> own.append(large)));
       try (Socket accepted = silent.accept()) {
+        // These answer the three commands with which a client opens a connection.
         accepted.getOutputStream().write("+OK\r\n".repeat(3).getBytes(UTF_8));
         String sent = new String(accepted.getInputStream().readNBytes(1000), UTF_8);
         assertTrue(
@@ -237,6 +251,10 @@ final class ClientTest {
     }
   }
 
+  /**
+   * Version 0 fails, and waits for its backoff of an hour. Version 1 is given back uncounted, so
+   * the second worker sees its first delivery: 10 * 1 + 1.
+   */
   @Test
   void anInterruptedWorkerFailsItsEventAndGivesTheOthersBack() throws Exception {
     db.append(List.of(paid("jobs", 0), paid("jobs", 1)));
@@ -258,6 +276,10 @@ final class ClientTest {
     assertEquals(11, BALANCE.apply(0, db.read("done")));
   }
 
+  /**
+   * Version 0 throws an AssertionError, and becomes a dead letter. The result of version 1 is
+   * committed, although its thread is interrupted.
+   */
   @Test
   void aWorkerOutlivesErrorsAndKeepsFinishedWork() {
     db.append(List.of(paid("risky", 0), paid("risky", 1)));
@@ -293,6 +315,7 @@ final class ClientTest {
     assertEquals(1, BALANCE.apply(0, db.read("closed")));
   }
 
+  /** The lease is an hour, so the second worker gets the event only if the shutdown releases it. */
   @Test
   void aShutdownLeavesAHandlerThatIgnoresItsInterrupt() throws Exception {
     db.append(paid("deaf", 0));
@@ -313,6 +336,10 @@ final class ClientTest {
     mayEnd.complete(List.of());
   }
 
+  /**
+   * Even an empty projection has one batch. The second one's batch ends only once the shutdown has
+   * stopped the first.
+   */
   @Test
   void aStartedProjectionFinishesItsBatchOrTellsItsFailure() throws Exception {
     var steps = new CopyOnWriteArrayList<String>();
@@ -354,6 +381,10 @@ final class ClientTest {
     assertTrue(new UnknownOutcomeException("lost", null).retry().isEmpty());
   }
 
+  /**
+   * An event's own metadata wins, and an append with a key gets none from hooks. Only the two
+   * appends are commits, since a handler without reads and events is acknowledged by XACK.
+   */
   @Test
   void callsItsHooks() {
     var handled = new CopyOnWriteArrayList<Object>();
@@ -388,6 +419,7 @@ final class ClientTest {
     assertEquals(2, commits.get());
   }
 
+  /** The first try erases an event that it has read, so it conflicts, and the second sums 1000. */
   @Test
   void guardsAQueryOfManyStreamsAgainstErasures() {
     db.append(IntStream.range(0, 1001).mapToObj(number -> paid(number + "{wide}", 1)).toList());
@@ -401,6 +433,10 @@ final class ClientTest {
     assertEquals(List.of(paid("wide", 1000)), outcome.events());
   }
 
+  /**
+   * A Fixture must show a decider the same events as the server. The sizes are those of the read
+   * after version 0, and then of each query. The stream "apart" has another partition key.
+   */
   @Test
   void decidesWithoutAServerAsWithOne() {
     var history =

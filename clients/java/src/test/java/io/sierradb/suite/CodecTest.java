@@ -110,6 +110,7 @@ final class CodecTest {
     }
   }
 
+  /** A Fixture runs a decision without a server, and encodes its events as an append would. */
   @Test
   void fixturesCheckTooUnlessThatIsTurnedOff() {
     List<NewEvent<? extends Shop>> events = List.of(NewEvent.of("order-1", PRICED));
@@ -117,6 +118,10 @@ final class CodecTest {
     assertEquals("{\"amounts\":[{}]}", CODEC.unchecked().encode(PRICED).text());
   }
 
+  /**
+   * The event has schema version 2, which CODEC can't read. Asking for another class must not even
+   * try, so only asking for its own class throws.
+   */
   @Test
   void decodesNoEventOfAnotherClass() {
     Codec<Shop> newer =

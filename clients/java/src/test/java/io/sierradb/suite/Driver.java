@@ -201,6 +201,7 @@ public final class Driver {
       };
     }
 
+    /** Makes a client. With "release", it also gets that release of the test service Payments. */
     void connect() {
       var builder = Client.builder(Values.strings(args));
       option("timeout").map(Values::duration).ifPresent(builder::timeout);
@@ -337,6 +338,11 @@ public final class Driver {
       }
     }
 
+    /**
+     * Stands for the application's function. It serves the suite's "read", "fold" and "stopping",
+     * until a line has the "decided" events or an exception to "fail" with. "again" throws the last
+     * read's.
+     */
     List<NewEvent<Payload>> callBack(View<Payload> view, List<?> arguments) throws Exception {
       var own = new Call(JSON.createObjectNode().put("id", UUID.randomUUID().toString()));
       say(object("call args", own.request.get("id"), arguments));
@@ -383,6 +389,11 @@ public final class Driver {
         : view.read(query(source), after);
   }
 
+  /**
+   * Folds a stream's payloads into a list, and also returns how many events were applied, which
+   * shows whether a snapshot was used. The arguments are the stream, the snapshots' interval and
+   * schema, and whether to use a second fold, which reverses the list.
+   */
   private static Object fold(View<Payload> view, JsonNode args) {
     var count = new AtomicInteger();
     var fold =

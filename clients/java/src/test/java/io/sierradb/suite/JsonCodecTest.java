@@ -108,6 +108,7 @@ final class JsonCodecTest {
     assertEquals(tea, placed("{'article':'tea','isGift':false,'lines':null,'newer':1}"));
   }
 
+  /** An unknown name beside an absent field looks like a renaming, so the codec refuses it too. */
   @Test
   void readsNothingAsZeroThatWasSomethingElse() {
     for (String line : List.of("{'amount':5}", "{'cents':null}", "{'cents':1.5}")) {
@@ -116,6 +117,10 @@ final class JsonCodecTest {
     }
   }
 
+  /**
+   * With an upcaster, the codec writes nothing until the version is chosen. Version 1 would need a
+   * downcaster.
+   */
   @Test
   void needsAChoiceOfTheWrittenVersion() {
     var reader = CODEC.withUpcaster(Placed.class, 1, json -> json);
@@ -125,6 +130,10 @@ final class JsonCodecTest {
     assertEquals(2, reader.writing(Placed.class, 2).encode(event).schemaVersion());
   }
 
+  /**
+   * Some parts get a zone's region, an interface without a type, or a record as a map's key, which
+   * JSON loses. The bounds only show that both outcomes are common.
+   */
   @Test
   void readsAnyValueBackEqualOrRefusesIt() {
     int refused = 0;

@@ -94,6 +94,7 @@ record Payments(Client<Payments.Any> db, JsonCodec<Payments.Any> codec, int rele
                     paid.get("note")));
   }
 
+  /** Appends a payment, and returns the stream's total in cents before it. */
   long pay(String stream, long cents) {
     var before = new AtomicLong();
     Any paid = release == 0 ? new Payment(cents / 100) : new Paid(cents, "tea");
@@ -105,6 +106,10 @@ record Payments(Client<Payments.Any> db, JsonCodec<Payments.Any> codec, int rele
     return before.get();
   }
 
+  /**
+   * Sums the payments of a key such as $all, in the streams whose names contain the prefix. Asking
+   * for a Snapshot shows that the library's own snapshots aren't decoded as one.
+   */
   long tally(String key, String prefix) {
     long sum = 0;
     for (var batch : db.project(key, "0").follow(false).erasures(false)) {
@@ -119,6 +124,7 @@ record Payments(Client<Payments.Any> db, JsonCodec<Payments.Any> codec, int rele
     return sum;
   }
 
+  /** Appends an event with a field that JSON loses, or else with a schema version that it lacks. */
   boolean storeIncomplete(String stream, String how) {
     var stated = Metadata.of(Map.of("schema_version", 7));
     NewEvent<? extends Any> event =
