@@ -1,8 +1,9 @@
-/* Fuzzes the parsers of all that the archive's storage and its operator supply. Each input is tried
- * as a name, a URL, a file of credentials or of keys, a reply of the storage or of a provider of
- * credentials, and as the entries and the blocks of an object. None may crash. A name that parses
- * must print as it was, and no accepted URL or credential may have characters that would break out
- * of an HTTP request. Objects get a valid checksum (tag), as anybody can make one without a key. */
+/* Fuzzes the parsers of what the archive, a copy of the logs in object storage, gets from that
+ * storage and from its operator. Each input is tried as a name, a URL, a file of credentials or of
+ * keys, a reply of the storage or of a provider of credentials, and as the entries and the blocks
+ * of an object. None may crash. A name that parses must print as it was, and no accepted URL or
+ * credential may have characters that would break out of an HTTP request. Objects get a valid
+ * checksum (tag), as anybody can make one without a key. */
 #include <stdlib.h>
 
 #include "archived/object/object.h"
@@ -16,6 +17,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len);
 
+/* The parsers of URLs return an error text, so NULL means that they accept the input. */
 static void try_text(const char *text)
 {
     struct object_name object;
@@ -63,6 +65,8 @@ static void try_credentials(struct span input)
     buf_release(&token);
 }
 
+/* archive_key_parse_list returns 0 on success, and links each key to the next. The last key must
+ * therefore be found from the first. */
 static void try_keys(struct span input)
 {
     struct buf keys = {0};
@@ -79,6 +83,8 @@ static void on_item(void *ctx, const struct reply_item *item)
     ASSERT(strlen(item->key) < sizeof item->key);
 }
 
+/* Seals the input as the body of an unencrypted object, and reads entries until the reader reports
+ * an error. The object's name claims so many entries that one must come. */
 static void try_blocks(struct span blocks)
 {
     const struct archive_key none = {0};
@@ -95,7 +101,8 @@ static void try_blocks(struct span blocks)
 }
 
 /* Wraps the input in an LZ4 block as one run of literals, so that the parser of entries gets
- * exactly these bytes. */
+ * exactly these bytes. LZ4 puts a run's length into the high 4 bits of the first byte, and from 15
+ * on adds bytes until one is below 255. */
 static void try_entries(struct span entries)
 {
     struct buf blocks = {0};

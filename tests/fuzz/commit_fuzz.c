@@ -1,7 +1,12 @@
 /* Fuzzes the argument parsers of ECOMMIT, EERASE and a projection's ESCAN. Each must either consume
  * all arguments and give a result within its limits, or give an error text, never both. The first
  * byte chooses the parser: 'e' for EERASE, 'p' for ESCAN, and any other for ECOMMIT. The rest are
- * its arguments, separated by blanks. */
+ * its arguments, separated by blanks.
+ *
+ * ECOMMIT appends events atomically if all its guards hold, and each event or guard is one clause.
+ * UNLESS is a guard with a query, and ACK one that acknowledges an event of a consumer group.
+ * EERASE erases versions of a stream, or all of it. A projection's ESCAN resumes at a
+ * checkpoint. */
 #include "common/assert.h"
 #include "common/limits.h"
 #include "netd/commands/args/commit.h"
@@ -20,6 +25,7 @@ static void check_clause(const struct commit_clause *clause)
     if (clause->kind == CLAUSE_EVENT) {
         ASSERT(clause->event.stream.len >= 1 && clause->event.stream.len <= STREAM_ID_LEN_MAX);
         ASSERT(clause->event.name.len <= EVENT_NAME_LEN_MAX);
+        /* An event may have a due time or a delay, but not both. */
         ASSERT((~clause->event.given & (OPTION_DUE | OPTION_DELAY)) != 0);
     } else if (clause->kind == CLAUSE_UNLESS) {
         ASSERT(filter_new(buf_span(&clause->unless.condition.query.filter), &filter) == ERR_OK);

@@ -1,7 +1,8 @@
 /* Fuzzes event filters, which another process sends as a packed list of words. A query's words form
  * items, and an event matches an item if it has all its tags and, if it names types, one of those.
  * Whatever filter_new accepts must judge an event as a plain walk over the items does, or more
- * strictly if the filter also has other words.
+ * strictly if the filter also has other words: a partition key, stream patterns, or event types
+ * outside an item.
  *
  * The first two bytes choose the event's tags and type. The rest is tried as a packed list, and as
  * a recipe for a valid one, with one byte for each word. */
@@ -15,6 +16,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len);
 
 static const char *const texts[] = {"a", "b", "ab", "aa", "c", "d", "e", "f"};
 
+/* The reference: a FILTER_ITEM word begins an item, and the words after it name its types
+ * (FILTER_ITEM_NAME) and its tags. A list without items matches every event. */
 static bool matches_an_item(struct span list, const struct filter_event *event)
 {
     bool matched = false, has_item = false, has_tags = false, has_names = false, named = false;
@@ -59,6 +62,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     const struct filter_event event = {
         .stream = span_str("s"), .name = span_str(texts[bytes[1] % 8]), .tags = buf_span(&tags)};
     check(span_of(bytes + 2, len - 2), &event);
+    /* A recipe's byte begins a new item if it is 192 or more. Its bit 3 chooses between a type and
+     * a tag, and its low three bits choose the text. */
     for (size_t i = 2; i < min_u64(len, 2 + RECIPE_WORDS_MAX); i++) {
         if (i == 2 || bytes[i] >= 192)
             filter_pack_item(&list);

@@ -1,7 +1,7 @@
 /* Fuzzes groups_apply, which replays the changes of consumer groups that a log entry holds. The
  * input follows a valid change that creates a group, and may be refused. Whatever state it leaves
  * must survive a round trip: saved as changes and applied to an empty state, it must save to the
- * same bytes. */
+ * same bytes, and count as many consumers and pending (delivered but unacknowledged) events. */
 #include "bucketd/core/groups/state.h"
 #include "common/assert.h"
 

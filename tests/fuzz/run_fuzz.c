@@ -1,10 +1,12 @@
-/* Fuzzes the files of sorted runs, the copies of sealed segments in which a stream's events lie
- * together as a slice. Slices are stored in slots, each with a CRC. Reading, checking and erasing
- * must end, and never go beyond a buffer. A file that passes the check must still pass it after an
- * erasure.
+/* Fuzzes the files of sorted runs, the copies of finished log segments in which a stream's events
+ * lie together as a slice. Slices are stored in slots, each with a CRC. Reading, checking and
+ * erasing must end, and never go beyond a buffer. A file that passes the check must still pass it
+ * after an erasure that succeeds.
  *
- * The first byte chooses: raw bytes as a slot, or up to 7 edits of a valid file, each {offset u16,
- * value}. The file's CRCs are computed again, so that the edits get past them. */
+ * A file has a header, one slot for each hash of a stream name, a directory with the slots'
+ * offsets, and the first hash of each directory page. The input's first byte chooses: raw bytes as
+ * a slot, or up to 7 edits of a valid file, each {offset u16, value}. The file's CRCs are computed
+ * again, so that the edits get past them. */
 #include "bucketd/core/log/decode.h"
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/runs/erase.h"
@@ -15,7 +17,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len);
 
 #define STREAMS 6U
 
-/* Any block that unpacks can be continued, and then unpacks to the same items. */
+/* Compresses a slice's items again, which must then unpack to the same items. `known` is the block
+ * that they came from, which slice_compress may reuse. */
 static void compress_again(struct slice slice, struct span known)
 {
     const struct span items = slice.stored;
@@ -44,7 +47,8 @@ static void read_slot(struct span slot)
 }
 
 /* Writes a valid file. The i-th stream has copies of i events, and the address of one more. Every
- * second stream is compressed. */
+ * second stream is compressed. Two streams share each hash. `batch` gets an erasure for each
+ * stream. */
 static struct run_file *write_file(struct disk *disk, struct run_erasures *batch)
 {
     struct run_writer writer = {.header = {.id = {.to = 2}, .has_copies = 1}};
@@ -77,6 +81,9 @@ static struct run_file *write_file(struct disk *disk, struct run_erasures *batch
     return file;
 }
 
+/* Applies the edits to the header, the slots or the first 48 bytes of the directory, and repairs
+ * the CRCs. The header's CRC also covers the file's last 4 bytes, the first hash of its only
+ * directory page. */
 static void edit_file(struct buf *bytes, const struct run_file *file, struct span edits)
 {
     const uint32_t directory = file->header.directory;

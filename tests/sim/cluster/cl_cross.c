@@ -1,12 +1,15 @@
-/* Simulates the users of a netd who make transactions over several partition keys ("crosses"),
- * through the real netd/transactions. They invent transactions, repeat acknowledged ones, borrow
- * parts of earlier ones with their tokens (idempotency keys), and read the streams that a
- * transaction is about to write. The oracle hears of each submission and each outcome.
+/* Simulates the users of a netd, the process that serves a node's clients and coordinates their
+ * two-phase commits. These users make transactions over several partition keys ("crosses"), through
+ * the real netd/transactions. They invent transactions, repeat acknowledged ones, borrow parts of
+ * earlier ones with their tokens (idempotency keys), and read the streams that a transaction is
+ * about to write. A part is what a transaction writes to one key. The oracle (cl_oracle_cross.c),
+ * which does the judging, hears of each transaction and each outcome.
  *
- * A key lies in the real bucket or in the neighbour, the store's second, modelled bucket. In a
- * peaceful run, which has no faults, a probe also checks that the locks of transactions (holds)
- * don't delay a close_req, by which readers have a bucket promise a position. Chances are in
- * millionths. */
+ * A bucket is a Raft group with one log. A key lies in the real bucket or in the neighbour, the
+ * store's second, modelled bucket. In a peaceful run, which has no faults, a probe also checks that
+ * the locks of transactions (holds) don't delay a close_req, by which readers have a bucket promise
+ * to store no further event up to a position, a number in the global order of events. Chances are
+ * in millionths. */
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
 
@@ -47,6 +50,9 @@ void cross_draw_id(void *ctx, uint8_t bytes[static 16])
     prng_fill(&client->cross.prng, bytes, 16);
 }
 
+/* The calls under way get no reply. `uncertain` tells the oracle that the transaction may be stored
+ * without an acknowledgement. `unknown` makes this call repeat until it has a final reply, and
+ * `waits` has the next turn submit it. Some users give up instead. */
 void cross_on_netd_end(struct cl_client *client)
 {
     router_cancel(client->netd.router, &client->cross.probe);
@@ -70,6 +76,8 @@ bool cross_is_idle(const struct cl_client *client)
     return true;
 }
 
+/* Returns an idle one among the first `window` calls, or NULL. No call begins once the run's budget
+ * of requests (`ops`) is spent, or its final phase (`finish`) has begun. */
 static struct cl_cross_call *free_call(struct cl_client *client, uint32_t window)
 {
     const struct cluster *cluster = client->cluster;
@@ -108,7 +116,9 @@ void cross_turn(struct cl_client *client)
     }
 }
 
-/* Often a second worker has got the same event. Workers don't wait for the other users' window. */
+/* Perhaps acknowledges a consumer group's event within a new transaction, and else returns false.
+ * Two transactions often compete for it, as if two consumers had got the event. Consumers aren't
+ * limited by the other users' window. */
 bool cross_acknowledge(struct cl_client *client, struct span acks)
 {
     if (!prng_chance(&client->cross.prng, ACK_CHANCE))
@@ -133,7 +143,8 @@ static void begin(struct cl_client *client, struct cross *cross, bool has_tokens
 
 /* --- making them up --- */
 
-/* Tells whether two keys of the transaction write streams of the same name in one partition. */
+/* Tells whether two keys of the transaction write streams of the same name in one partition. A name
+ * belongs to one key there, so such a transaction must be refused. */
 static bool has_name_twice(const struct model *model, const struct cross *cross)
 {
     uint32_t taken = 0;
@@ -167,6 +178,8 @@ static struct cross *invent(struct cl_client *client)
     return cross;
 }
 
+/* Each key of the neighbour has one stream, and its part is one event. A key that `watches`
+ * requires its stream to have `length` events still. */
 static void add_neighbour_key(struct cl_client *client, struct cross *cross, bool writes)
 {
     struct prng *prng = &client->cross.prng;
@@ -201,7 +214,9 @@ static void add_real_key(struct cl_client *client, struct cross *cross, bool wri
 }
 
 /* Replaces parts of a new transaction with those that acknowledged transactions have stored under
- * the same keys. Consecutive borrowed parts come from different lenders. */
+ * the same keys. Consecutive borrowed parts come from different lenders. The result must be
+ * refused, because some of its tokens are used. The exception (`may_be_repeat`) is one whose only
+ * part is borrowed, which may pass as a repeat of the lender's. */
 static void borrow(struct cl_client *client, struct cross *cross)
 {
     const struct cross *last = NULL;
@@ -224,6 +239,8 @@ static void borrow(struct cl_client *client, struct cross *cross)
     cross->may_be_repeat = cross->borrows && parts == 1;
 }
 
+/* Draws a transaction, and returns it if it is acknowledged. An `old` one was made before old
+ * copies of the disks were put back, and may be lost. */
 static struct cross *draw_acked(struct cl_client *client)
 {
     const uint32_t count = model_cross_count(client->model);
@@ -241,8 +258,9 @@ static uint64_t draw_delay_ns(struct cl_client *client)
     return prng_below(&client->cross.prng, 4 * (swarm->delay_ns_max + swarm->disk.sync_ns_max));
 }
 
-/* Returns a call's timeout. At the end of a run, a transaction whose time allowance begins at a
- * millisecond must be able to double it often enough. */
+/* Returns a call's timeout. The coordinator limits each attempt by a time allowance, and doubles
+ * that for the next attempt. Some seeds begin with 1 ms, so the calls at the end of a run get
+ * enough time for the doublings. */
 static uint64_t patience_ns(const struct cl_client *client)
 {
     const uint64_t usual_ns = client->workload->patience_ns;
@@ -256,6 +274,7 @@ static void submit(struct cl_cross_call *call)
     const struct cross *cross = call->cross;
     struct rec_prepared_key keys[CROSS_KEYS_MAX];
     struct buf lists[CROSS_KEYS_MAX][KEY_LISTS] = {0};
+    /* Transactions need positions, which a netd turns on at some time of the run. */
     call->waits = !positions_have_room(client) || !client->positions.are_on ||
                   !coordinator_has_room(client->netd.coordinator);
     if (call->waits)
@@ -274,6 +293,8 @@ static void submit(struct cl_cross_call *call)
             .conditions = buf_span(&lists[i][3])};
         if (tx == NULL || !key->writes)
             continue;
+        /* `causes` has the highest position that users were told, which the part must exceed. It
+         * stays as it is once an earlier attempt may have stored the part (`possible`). */
         if (!call->unknown && !tx->possible)
             tx->causes = positions_causes(client);
         while (prng_chance(&client->cross.prng, LOOK_CHANCE))
@@ -320,7 +341,10 @@ static void pack_key(const struct cl_client *client, const struct cross_key *key
                                                       .length = key->length});
 }
 
-/* As with appends, a user who doesn't know the outcome sends the same again, with its tokens. */
+/* A user who is told that the outcome is unknown sends the same transaction again, with its tokens,
+ * until a reply is final. Success and the refusals of ERR_CLASS_NONE, which would recur, are final.
+ * ERR_READ and ERR_CORRUPT are not, as a bucket that can't read can't tell whether an earlier
+ * attempt was stored. Any other user is done after the first reply. */
 static void on_outcome(void *ctx, const struct transaction_outcome *outcome)
 {
     struct cl_cross_call *call = ctx;
@@ -365,6 +389,8 @@ static void on_restart_time(void *ctx, uint64_t unused)
 
 /* --- readers by position must not wait for holds --- */
 
+/* Asks the real bucket to promise the highest acknowledged position, unless a probe is under
+ * way. */
 static void probe(struct cl_client *client)
 {
     struct cl_crosses *own = &client->cross;
@@ -377,6 +403,8 @@ static void probe(struct cl_client *client)
     netd_submit(client, &own->probe);
 }
 
+/* The probe is the first member of struct cl_crosses, which makes the cast valid. A slow reply is
+ * excused by a recent election, or by a backlog of requests that waited for the log. */
 static void on_closed(struct call *call, const struct msg *reply)
 {
     struct cl_crosses *own = (struct cl_crosses *)call;

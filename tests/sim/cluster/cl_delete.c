@@ -1,5 +1,6 @@
-/* Invents the deletions that simulated users request. They erase events and streams, and trim
- * streams, by a request of its own or as a part of an append. The versions that they name lie in
+/* Invents the deletions that simulated users request. An erasure removes the content of some events
+ * or of a whole stream, and is a request of its own. A trim drops a stream's oldest events, and may
+ * also be a part of an append. A `tx_ask` is one such deletion. The versions that they name lie in
  * what the model knows of the stream, or a little beyond it.
  *
  * Each long enough field of a new event gets a mark that identifies the event, so that
@@ -10,6 +11,8 @@ static void draw_trim(struct cl_client *client, struct tx_ask *ask);
 static void draw_versions(struct cl_client *client, struct tx_ask *ask);
 static void mark(struct tx *tx, uint32_t i, uint32_t at, uint32_t len);
 
+/* Turns a transaction of one event into a deletion. The store records each deletion as an event of
+ * the stream `$deletions`, whose type tells the kind and whose metadata the leader writes. */
 void delete_invent(struct cl_client *client, struct tx *tx, uint32_t stream)
 {
     struct prng *prng = &client->prng;
@@ -42,6 +45,8 @@ void delete_prepare_event(struct cl_client *client, struct tx *tx, uint32_t i)
     mark(tx, i, event->name_at, event->name_len);
     mark(tx, i, event->metadata_at, event->metadata_len);
     mark(tx, i, event->payload_at, event->payload_len);
+    /* EXPECT_EMPTY has two forms: expect_version 0 also accepts a stream whose events are all
+     * deleted, and 1 only a stream that never had any. */
     if (event->expect == EXPECT_EMPTY || prng_chance(prng, 30000)) {
         event->expect = EXPECT_EMPTY;
         event->expect_version = prng_below(prng, 2);
@@ -72,6 +77,9 @@ void delete_pack_asks(const struct model *model, const struct tx *tx, struct buf
     }
 }
 
+/* Draws a trim that keeps the last `number` events (DELETION_KEEP), or drops the versions below
+ * `number`. Some get the largest number of their kind: from DELETION_TIME_MIN on, the store may
+ * take a version for a time. */
 static void draw_trim(struct cl_client *client, struct tx_ask *ask)
 {
     struct prng *prng = &client->prng;

@@ -1,4 +1,6 @@
-/* Invents the filters of simulated users, and counts the events that pass one.
+/* Invents the filters of simulated users, and counts the events that pass one. A filter selects
+ * events by patterns of stream names and by event types. The model is the cluster simulator's
+ * record of what the store must hold, against which its oracles check replies.
  *
  * Each distinct filter is stored once and lives as long as the model, so that an oracle which has
  * seen it in a request can judge the reply later. A count is a range, because a deleted event may
@@ -69,6 +71,10 @@ static void add_name(const struct model *model, struct prng *prng, struct buf *w
     rec_pack_filter_word(words, &(struct rec_filter_word){.is_name = true, .text = name});
 }
 
+/* Counts among a stream's versions, or with NO_STREAM among a partition's sequence numbers, from
+ * `from` to before `end`. An event that is deleted at any time, or may be (`doubtful`), is also
+ * tried without its type and tags (`emptied`). A trimmed event may be missing from its stream, but
+ * keeps its place in the partition. */
 struct passing model_count_passing(const struct model *model, const struct filter *filter,
                                    uint32_t partition, uint32_t stream, uint64_t from, uint64_t end)
 {

@@ -2,14 +2,15 @@
  *
  * When a read is made, it gets a demand: the least number of its partition's events (a watermark)
  * that the reply must reflect. At the level NODE, that covers the relevant writes that the same
- * node has acknowledged, also before its netd restarted. At LINEARIZABLE, it covers all that the
- * bucket has committed. A reply below its demand fails the run, unless freshness_is_owed excuses
- * it. Many acknowledgements are followed by a read at once, when a stale reply is likeliest. */
+ * node has acknowledged, also before its netd, the process that serves clients, restarted. ANY
+ * demands nothing. At LINEARIZABLE, it covers all that the bucket has committed. A reply below its
+ * demand fails the run, unless freshness_is_owed excuses it. Many acknowledgements are followed by
+ * a read at once, when a stale reply is likeliest. */
 #include "tests/sim/planted/planted.h"
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
 
-/* A router's time is that of its last tick, at worst. */
+/* netd's router may see a time as old as its last tick. */
 #define TICK_SLACK_NS (60 * MS)
 /* A stale read is likeliest right after an acknowledgement. */
 #define FOLLOW_UP_CHANCE 400000U
@@ -34,6 +35,8 @@ static uint32_t place_of(const struct cl_client *client, uint32_t partition)
     return stream;
 }
 
+/* A strict client makes only linearizable reads. PLANTED, here and below, is true in a run with
+ * that deliberate bug, which the checks must find. */
 void freshness_init(struct cl_client *client)
 {
     struct cl_freshness *own = &client->freshness;
@@ -42,6 +45,8 @@ void freshness_init(struct cl_client *client)
                      PLANTED(&client->cluster->swarm.config, PLANT_ROUND_JOINED);
 }
 
+/* Records an acknowledged write, after which its partition has `watermark` events. `new_stream` is
+ * the index plus 1 of a stream that the node has just acknowledged for the first time, or 0. */
 void freshness_on_ack(struct cl_client *client, const struct tx *tx, uint64_t watermark)
 {
     struct cl_freshness *own = &client->freshness;
@@ -63,8 +68,9 @@ void freshness_on_ack(struct cl_client *client, const struct tx *tx, uint64_t wa
         sched_after(&client->cluster->sched, 1, follow_up, client, stream);
 }
 
-/* Another user of the node looks at the stream, perhaps through a new netd. One with positions
- * starts again in its own way (cl_positions.c). */
+/* Another user of the node looks at the stream, perhaps through a new netd. If the stream is new,
+ * it asks for the list of streams. Seeds with a global order (CL_ORDER) restart netd in
+ * cl_positions.c instead. */
 static void follow_up(void *ctx, uint64_t stream)
 {
     struct cl_client *client = ctx;
@@ -89,6 +95,10 @@ static void follow_up(void *ctx, uint64_t stream)
     netd_flush(client);
 }
 
+/* The relevant writes are those to the stream for a read of a stream, and all for a read of the
+ * partition. For a read by event id (get_req), only the last acknowledged transaction is tracked.
+ * Deletions in the partition always count. A READ_STRONG read goes to the leader, and gets no
+ * demand here. */
 void freshness_choose(struct cl_request *request, uint32_t stream, uint32_t tx)
 {
     struct cl_client *client = request->client;
@@ -112,6 +122,7 @@ void freshness_choose(struct cl_request *request, uint32_t stream, uint32_t tx)
         request->call.consistency = CONSISTENCY_ANY;
 }
 
+/* Sets the demands of a subscription that begins with new events: it must begin after these. */
 enum consistency freshness_choose_start(struct cl_subscription *sub)
 {
     struct cl_client *client = sub->client;
@@ -162,8 +173,10 @@ static uint64_t acked_of_stream(const struct cl_client *client, uint32_t stream)
 
 /* --- checks --- */
 
-/* Only a replica without a quorum may lack what its node has acknowledged, and not soon after. Some
- * answers don't say whether they are from such a one. */
+/* Tells whether a reply must meet its demand now. Only a replica without a quorum may lack what its
+ * node has acknowledged, and not within three election timeouts of that. `may_be_stale` means that
+ * the reply is flagged as from such a replica, or is of a kind without that flag. Nothing is owed
+ * once the only replica has lost events for good (`crippled`). */
 bool freshness_is_owed(const struct cl_client *client, const struct cl_demand *demand,
                        bool may_be_stale)
 {
@@ -178,6 +191,8 @@ static bool is_recent(const struct cl_client *client, const struct cl_demand *de
            demand->raised_ns + (3 * client->cluster->swarm.config.election_timeout_ns);
 }
 
+/* A page of the list of streams must have the request's stream, if that has events below the demand
+ * and belongs on the page. */
 static void check_list(const struct cl_request *request, const struct msg_streams_reply *reply)
 {
     const struct cl_client *client = request->client;
@@ -193,7 +208,9 @@ static void check_list(const struct cl_request *request, const struct msg_stream
                    client->index, model->streams[request->stream].name, promised(demand));
 }
 
-/* A linearizable read sees every transaction that was committed, settled or not. */
+/* A linearizable read must see every committed transaction over several keys, even one whose events
+ * aren't stored in this partition yet. This hands the reads that reach a stream's end to
+ * cl_oracle_serial.c, which checks that. */
 static void note_stream_read(const struct cl_request *request, uint64_t watermark)
 {
     const struct cl_client *client = request->client;

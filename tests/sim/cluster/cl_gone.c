@@ -1,11 +1,12 @@
 /* Stages one scenario in the cluster simulator: a replica is gone for good at the worst moment of a
  * membership change. The leader has just written the CONFIG, the log entry that names the voters,
  * by which a learner (the newcomer) votes. Nobody else has that entry yet, and the leader is cut
- * off. The others elect a second leader. Only the newcomer hears that one, and then it is gone. All
- * voters but one live, so the run fails unless they find a leader within LEADER_BOUND.
+ * off. The others elect a second leader. Only the newcomer hears that one, and then the second
+ * leader is gone. All voters but one live, so the run fails unless they find a leader within
+ * LEADER_BOUND.
  *
  * In some cases the newcomer's log has lost segments meanwhile that nothing can mend: it asks to be
- * let go, and still votes. In others the newcomer, too, knows that it votes; then the end of its
+ * removed, and still votes. In others the newcomer, too, knows that it votes; then the end of its
  * log is damaged, and it can ask only the second leader for what it lacks. */
 #include "bucketd/core/bucket_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
@@ -25,6 +26,8 @@ static void on_look(void *ctx, uint64_t unused);
 static void go(struct cluster *cluster);
 static void await_leader(struct cluster *cluster);
 
+/* Runs after each event-loop iteration of a node, before its messages leave, so that a leader can
+ * be cut off with an entry that nobody has got. */
 void cl_gone_look(struct cl_node *node)
 {
     struct cluster *cluster = node->cluster;
@@ -41,8 +44,10 @@ void cl_gone_look(struct cl_node *node)
         leave_to_newcomer(node, state.term);
 }
 
-/* The newest CONFIG names a new voter, and only this leader has it. Without the new one there are
- * three voters or more, and all of them are well. */
+/* Tells whether the scenario can begin: the newest CONFIG names a new voter, and only this leader
+ * has it. Without the new one there are three voters or more, and all of them are well. A voter's
+ * `generation` is the index of the CONFIG that added it, and its disk id changes when its disk is
+ * replaced. */
 static bool takes_in(const struct cl_node *leader, uint32_t *ret_newcomer)
 {
     struct cluster *cluster = leader->cluster;
@@ -71,6 +76,8 @@ static bool takes_in(const struct cl_node *leader, uint32_t *ret_newcomer)
     return found;
 }
 
+/* Tells whether the node is up, isn't being stopped, and has no injected harm. `damaged` means
+ * corruption at the log's end, and `holed` in an older part. */
 static bool is_whole(const struct cl_node *node)
 {
     struct replica_state state;
@@ -80,6 +87,8 @@ static bool is_whole(const struct cl_node *node)
     return !state.damaged && !state.holed;
 }
 
+/* Ends all other faults (the storm), and draws one of the three cases of the newcomer's harm: none,
+ * lost segments, or a damaged end. */
 static void cut_off(struct cl_node *leader)
 {
     struct cluster *cluster = leader->cluster;
@@ -152,6 +161,8 @@ static void on_look(void *ctx, uint64_t unused)
         sched_after(&cluster->sched, LOOK_NS, on_look, cluster, 0);
 }
 
+/* Kills the newcomer, harms its log once, and restarts it. Damage to the log's end waits until the
+ * newcomer has got the CONFIG from the first leader. */
 static void harm_newcomer(struct cluster *cluster)
 {
     struct cl_gone *gone = &cluster->gone;
@@ -191,7 +202,7 @@ static void go(struct cluster *cluster)
 }
 
 /* Starts the lost node again once the others have a leader, and fails the run if that takes too
- * long. */
+ * long. A leader is `settled` once an entry of its term is committed. */
 static void await_leader(struct cluster *cluster)
 {
     struct cl_gone *gone = &cluster->gone;

@@ -1,6 +1,11 @@
 /* Defines the simulated consumer groups: the key that each one reads, and which of the model's
  * events that key contains. There is one group each for all events, a category, a tag, the model's
- * first stream, and that stream's partition. */
+ * first stream, and that stream's partition.
+ *
+ * The model is the simulator's record of all streams and events. A key is a stream's name, or that
+ * of a virtual stream, which begins with `$`. A category is all streams whose names begin with the
+ * same word and a hyphen, and `$ce-` names it. The workload makes some stream names that begin with
+ * "long-". */
 #include "tests/sim/cluster/cl_groups.h"
 
 #include "common/assert.h"

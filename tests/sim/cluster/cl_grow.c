@@ -1,8 +1,9 @@
 /* Changes the simulated bucket's target placement (the "wanted" nodes) again and again, so that its
- * replicas must move. This file does what the nodes' netds and supervisors do then: each node hears
- * of a change at its own time and tells its bucket; a leader's node has the bucket started ("held")
- * where it is wanted; a replica (copy) that is released isn't started again. In the end, exactly
- * the wanted nodes must have a replica. A bucket's "birth" is its first set of nodes.
+ * replicas must move. A bucket is one Raft group, and changes its voters by itself. This file does
+ * what the nodes' other processes (netd and the supervisor) do then: each node hears of a change at
+ * its own time and tells its bucket; a leader's node has the bucket started ("held") where it is
+ * wanted; a replica (copy) that has deleted its files ("released") isn't started again. In the end,
+ * exactly the wanted nodes must have a replica. A bucket's "birth" is its first set of nodes.
  *
  * In some seeds one node ends while the voters change, and never comes back. `grow.lost` is its
  * index plus 1, or 0. */
@@ -33,6 +34,7 @@ void cl_grow_begin(struct cluster *cluster)
         sched_after(&cluster->sched, HOLD_NS, on_hold, cluster, 0);
 }
 
+/* Makes one change. Seeds with zones get theirs from cl_zones.c instead. */
 void cl_grow_strike(struct cluster *cluster, struct prng *prng)
 {
     struct cl_grow *grow = &cluster->grow;
@@ -80,6 +82,7 @@ static void remove_at(struct cl_nodes *nodes, uint32_t at)
     nodes->list[at] = nodes->list[--nodes->count];
 }
 
+/* Fixes the final placement when the faults end: without the lost node, and with enough nodes. */
 void cl_grow_end(struct cluster *cluster)
 {
     struct cl_nodes *nodes = &cluster->wanted;
@@ -95,7 +98,7 @@ void cl_grow_end(struct cluster *cluster)
 }
 
 /* Lets all nodes hear of the target placement. A cluster gets its first membership list only when
- * its logs have begun. */
+ * its logs have begun, which is when the oracle has seen a committed set of voters. */
 static void publish(struct cluster *cluster)
 {
     if (cluster->grow.published || oracle_fewest_voters(cluster->oracle) == 0)
@@ -124,17 +127,21 @@ static void on_heard(void *ctx, uint64_t unused)
         return;
     node->wanted = cl_has(node->cluster, CL_ZONES) ? cl_zones_wanted(node) : node->cluster->wanted;
     if (bucket != NULL && raft_is_alone(bucket->raft))
-        cl_node_stop(node); /* its next process is a replica */
+        cl_node_stop(node); /* it ran alone, and restarts as a replica */
     else if (node->state == CL_UP)
         cl_grow_on_up(node);
 }
 
+/* A node that has heard of a placement has a membership list (`listed`). Its bucket then treats an
+ * empty directory as a lost log (`had_log`), and bootstraps no new one. */
 void cl_grow_on_start(struct cl_node *node)
 {
     node->node.config.listed = node->wanted.count > 0;
     node->node.config.had_log |= node->node.config.listed;
 }
 
+/* Tells the node's bucket where it is wanted. While faults last (CL_STORM), it sometimes adds
+ * `waits`: another bucket of the node fills its new replicas first. */
 void cl_grow_on_up(struct cl_node *node)
 {
     struct cluster *cluster = node->cluster;
@@ -191,7 +198,8 @@ void cl_grow_on_release(struct cl_node *node)
     node->voter_idx = node->disk_id = 0;
 }
 
-/* A node of the birth may be started with its old settings, unless these make it a single node. */
+/* A node whose disk is lost may come back without a membership list, as it was first set up. Only a
+ * node of the birth does, and not if the birth had fewer than three nodes. */
 void cl_grow_on_wipe(struct cl_node *node)
 {
     const struct cl_nodes *birth = &node->cluster->swarm.birth;
@@ -203,6 +211,8 @@ void cl_grow_on_wipe(struct cl_node *node)
 
 /* --- a node that never comes back --- */
 
+/* Runs after an event-loop iteration of a node. If that leads, and its change of voters isn't
+ * committed yet, a random voter may be lost (1 in 10). */
 void cl_grow_look(struct cl_node *node)
 {
     struct cluster *cluster = node->cluster;
@@ -241,7 +251,8 @@ void cl_grow_end_for_good(struct cl_node *node)
     node->replica = false;
 }
 
-/* A sole voter must survive the loss of a newcomer, too. */
+/* Tells whether the bucket must survive the node's loss. As a rule it must if it must survive the
+ * loss of that disk. A sole voter must also survive the loss of a node that is joining. */
 static bool may_be_lost(struct cl_node *node)
 {
     const struct cluster *cluster = node->cluster;

@@ -1,13 +1,13 @@
-/* Models the "neighbour", the second bucket of a simulated store whose events have positions, the
- * numbers that order all events. The model never loses anything: it is one list of events, each
- * committed when it arrives. Its purpose is that readers have something to merge, that the real
- * bucket has to promise positions that it hasn't reached, and that causes lie in another log than
- * their effects.
+/* Models the "neighbour", the second bucket (a shard with its own log) of a simulated store whose
+ * events have positions, the numbers that order all events. The model never loses anything: it is
+ * one list of events, each committed when it arrives. Its purpose is that readers have something to
+ * merge, that the real bucket has to promise positions that it hasn't reached, and that an event
+ * can be caused by one in another log, and must then have the higher position.
  *
- * Each simulated netd has a link to it, which delays requests and replies at random. `high` is the
- * highest position that it has used or closed; to close a position is to promise that no further
- * event will lie at or below it. In seeds with transactions it may be "away", and then requests
- * wait. */
+ * Each simulated netd, the process that routes clients' requests, has a link to it, which delays
+ * requests and replies at random. `high` is the highest position that it has used or closed; to
+ * close a position is to promise that no further event will lie at or below it. In seeds with
+ * transactions it may be "away", and then requests wait. */
 #include "tests/sim/cluster/cl_neighbour.h"
 
 #include <stdlib.h>
@@ -33,7 +33,8 @@ static uint64_t position_at(const struct cl_neighbour *neighbour, uint64_t seque
     return BUF_ITEMS(uint64_t, &neighbour->positions)[sequence];
 }
 
-/* Returns the last event's position. An empty bucket has reached at most POSITION_OLD_END. */
+/* Returns the last event's position. An empty bucket has reached what it has closed, but at most
+ * POSITION_OLD_END, which is just below all stored positions. */
 static uint64_t reached(const struct cl_neighbour *neighbour)
 {
     const uint64_t count = event_count(neighbour);
@@ -68,6 +69,7 @@ void cl_neighbour_free(struct cl_neighbour *neighbour)
     free(neighbour);
 }
 
+/* Begins a link for a netd that has started. The new `number` voids the timers of the old link. */
 void cl_neighbour_link(struct cl_neighbour *neighbour, uint32_t client)
 {
     struct neighbour_link *link = &neighbour->links[client];
@@ -154,6 +156,8 @@ static void on_replies(void *ctx, uint64_t number)
     buf_release(&frame);
 }
 
+/* Returns the buffer for a reply, after a message that tells netd which position the bucket has
+ * reached. */
 struct buf *neighbour_outbox(struct neighbour_link *link)
 {
     if (link->replies.len == 0)
@@ -162,6 +166,8 @@ struct buf *neighbour_outbox(struct neighbour_link *link)
     return &link->replies;
 }
 
+/* A close_req asks for a promise. A follow_req subscribes to the bucket's new events, which then
+ * arrive as order_tail messages. */
 static void on_request(struct neighbour_link *link, const struct msg *msg)
 {
     struct cl_neighbour *neighbour = link->neighbour;
@@ -198,6 +204,8 @@ void neighbour_close(struct cl_neighbour *neighbour, uint64_t position)
         tell_followers(neighbour, before, (struct span){0});
 }
 
+/* Returns the first free position at or above netd's proposal. Each of the two buckets takes
+ * positions only from its own share of the numbers, its lane. */
 uint64_t neighbour_next_position(const struct cl_neighbour *neighbour, uint64_t proposal)
 {
     const struct lane lane = position_lane(cl_neighbour_bucket(neighbour->cluster), 2);
@@ -219,8 +227,8 @@ uint64_t neighbour_store(struct cl_neighbour *neighbour, uint64_t proposal,
     return sequence;
 }
 
-/* Stores one event. In place of events, the request carries a struct order_causes for the
- * oracle. */
+/* Stores one event. In place of events, the request carries a struct order_causes for the oracle,
+ * the simulator's checker, which says what position the event must exceed. */
 static void append(struct neighbour_link *link, const struct msg_append_req *req)
 {
     struct cl_neighbour *neighbour = link->neighbour;
@@ -248,6 +256,9 @@ static void tell_followers(struct cl_neighbour *neighbour, uint64_t after, struc
     }
 }
 
+/* Replies with a page of events by position, which may be shorter than asked. All events here have
+ * the same stream and type, so a filter passes all or none. `next` is where a page with `more`
+ * continues. */
 static void scan(struct neighbour_link *link, const struct msg_scan_order_req *req)
 {
     struct cl_neighbour *neighbour = link->neighbour;

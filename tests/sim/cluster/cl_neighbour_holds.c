@@ -6,8 +6,14 @@
  * A prepare locks its keys with a hold, and a settle_req stores the hold's events or drops them. A
  * part is the one event that a transaction writes to a key. A request that needs a key which
  * another transaction holds, or for which an earlier request waits, queues in `line`. A deadline is
- * a position, not a time. A hold that outlasts its allowance is reported to some netd each second,
- * so that any netd can finish its transaction. */
+ * not a time, but the highest position (number in the global order of events) that a request may
+ * take. A hold that outlasts its allowance, the time that its coordinator has asked for, is
+ * reported each second to some netd, the process that coordinates, so that any netd can finish its
+ * transaction.
+ *
+ * One part of a transaction isn't prepared, but appended after all prepares. It is the commit
+ * record, and decides the transaction. A look-up only asks whether a part is stored.
+ * `neighbour->high` is the highest position that is used, or closed to further events. */
 #include "tests/sim/cluster/cl_neighbour.h"
 
 struct neighbour_hold {
@@ -111,6 +117,8 @@ uint64_t cl_neighbour_length(const struct cl_neighbour *neighbour, uint32_t key)
     return neighbour->lengths[key];
 }
 
+/* Returns false for a request that isn't about transactions. Only the appends of a transaction have
+ * `events_in_all`. */
 bool neighbour_holds_on_request(struct neighbour_link *link, const struct msg *msg)
 {
     if (msg->tag == TAG_append_req && msg->u.append_req.events_in_all > 0)
@@ -251,6 +259,8 @@ static bool decide(const struct neighbour_ask *ask, uint32_t waiting_keys)
     return true;
 }
 
+/* Creates the hold, or adds keys to it. A repeated prepare changes nothing, and gets the same
+ * position. */
 static void prepare(const struct neighbour_ask *ask)
 {
     struct cl_neighbour *neighbour = ask->link->neighbour;
@@ -330,6 +340,8 @@ static void answer(const struct neighbour_ask *ask, const struct neighbour_part 
 
 /* --- the end of a hold --- */
 
+/* A stuck hold is refused as if it couldn't be read. Otherwise the transaction's queued requests
+ * expire, and the hold ends. */
 static void on_settle(struct neighbour_link *link, const struct msg_settle_req *req)
 {
     struct cl_neighbour *neighbour = link->neighbour;
@@ -345,7 +357,7 @@ static void on_settle(struct neighbour_link *link, const struct msg_settle_req *
     for (size_t i = 0; i < BUF_COUNT(struct neighbour_ask, &neighbour->line); i++) {
         struct msg_append_req *waiting = &BUF_ITEMS(struct neighbour_ask, &neighbour->line)[i].req;
         if (uuid_equal(&waiting->transaction_id, &req->transaction_id))
-            waiting->deadline = 0; /* it is late from now on */
+            waiting->deadline = 0; /* the request is late from now on */
     }
     for (uint32_t i = 0; hold != NULL && req->commit && i < hold->event_count; i++) {
         const struct uuid *id = &hold->events[i];
@@ -372,6 +384,8 @@ static void on_settle(struct neighbour_link *link, const struct msg_settle_req *
     neighbour->holds.len -= sizeof *hold;
 }
 
+/* Tells whether the commit record is stored. If it isn't, closing the positions up to the deadline
+ * makes sure that it never will be. */
 static void on_outcome(struct neighbour_link *link, const struct msg_outcome_req *req)
 {
     const struct neighbour_part *part = find_part(link->neighbour, &req->commit_event);

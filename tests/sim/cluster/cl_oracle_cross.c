@@ -2,12 +2,16 @@
  * buckets are asked, what they reply, and what users are told. cl_oracle_serial.c judges the final
  * logs.
  *
- * A try is one attempt at a transaction, with its own id. A part is what it writes to one key, and
- * a hold is the lock of a prepare. Keys lie in the real bucket or in the neighbour, a modelled one.
- * These must hold:
+ * A transaction is a two-phase commit: the writes to all keys but one are prepared, the append to
+ * that one is the commit, and a settle_req then stores or drops what was prepared. A deadline is
+ * the highest position, a number in the global order of events, that the commit may take. A try is
+ * one attempt at a transaction, with its own id. A part is what it writes to one key, and a hold is
+ * the lock of a prepare. Keys lie in the real bucket, a Raft group, or in the neighbour, a modelled
+ * one. These must hold:
  * - No try is both committed and aborted. An acknowledged part is stored as the reply says.
- * - An invalid transaction is refused, and so is one that borrows a stored part, unless it merely
- *   repeats that part. Any other refusal needs a reason.
+ * - An invalid transaction is refused, and so is one that borrows a stored part, with its
+ *   idempotency keys (tokens), unless it merely repeats that part. Any other refusal needs a
+ *   reason.
  * - A prepare is committed before its reply, and replicas have the same holds at the same index.
  * - A peaceful run, which has no faults, has no deadlock.
  *
@@ -41,6 +45,8 @@ void oracle_cross_release(struct oracle *oracle)
     buf_release(&oracle->cross.reads);
 }
 
+/* Old copies of the disks were put back, so what earlier transactions (`old`) have stored may be
+ * lost. */
 void oracle_cross_rewind(struct oracle *oracle)
 {
     oracle->cross.reads.len = 0;
@@ -58,6 +64,8 @@ struct oracle_try *oracle_find_try(const struct oracle *oracle, const struct uui
     return NULL;
 }
 
+/* Tells whether the key lies in the real bucket, and its part isn't borrowed. A key of the
+ * neighbour has NO_TX. */
 static bool is_own(const struct oracle *oracle, const struct cross *cross,
                    const struct cross_key *key)
 {
@@ -99,6 +107,8 @@ void oracle_cross_took_effect(struct oracle *oracle, struct cross *cross)
     oracle_acks_stored(oracle, &op);
 }
 
+/* Judges what a user is told. `refused_ns` is when the last call began that was refused for what is
+ * stored. cl_oracle_serial.c checks that this wasn't after the commit. */
 void oracle_on_cross_told(struct oracle *oracle, struct cross *cross,
                           const struct transaction_outcome *outcome, uint64_t asked_ns)
 {
@@ -152,6 +162,8 @@ static void check_told_parts(struct oracle *oracle, const struct cross *cross,
 
 /* --- both buckets --- */
 
+/* Records a prepare or a commit that reaches either bucket. cl_cross.c encodes the transaction's
+ * index in the number of its connection. A look-up only asks whether a part is stored. */
 void oracle_on_cross_request(struct oracle *oracle, const struct msg_append_req *req)
 {
     struct oracle_try *try = oracle_find_try(oracle, &req->transaction_id);
@@ -235,7 +247,8 @@ bool oracle_had_backlog_since(const struct oracle *oracle, uint64_t ns)
     return oracle->cross.backlog_ns >= ns;
 }
 
-/* Without faults, only a deadlock keeps a hold for its whole allowance while nothing moves. */
+/* A hold is overdue when it outlasts its allowance, the time that its try may take. Without faults,
+ * only a deadlock keeps a hold for its whole allowance while nothing moves. */
 void oracle_on_overdue(struct oracle *oracle, const struct msg_overdue *overdue)
 {
     const struct oracle_try *try = oracle_find_try(oracle, &overdue->transaction_id);
@@ -283,6 +296,8 @@ void oracle_holds_step(struct oracle *oracle, uint32_t node, uint64_t idx)
                     node, idx);
 }
 
+/* Fills in `op`, the oracle's record of a request, for a prepare, a commit or a look-up. `to` is
+ * its deadline, and `keys` has the model's index of each part. */
 static void note_append(struct oracle *oracle, struct oracle_op *op,
                         const struct msg_append_req *req)
 {
@@ -338,6 +353,8 @@ bool oracle_cross_arrives(struct oracle *oracle, struct oracle_op *op, const str
     return true;
 }
 
+/* The node says that a request waits for a hold. Appends and some reads may, but never a read that
+ * feeds a subscription (READ_FEED). */
 void oracle_op_waits(struct oracle *oracle, const struct oracle_op *op)
 {
     const bool may_wait =
@@ -357,6 +374,8 @@ static bool is_held(struct oracle *oracle, const struct oracle_op *op)
                       &op->transaction_id) != NULL;
 }
 
+/* A commit must not wait if the leader had already passed its deadline (`high` against `to`), and a
+ * prepare must not wait if its try holds its keys already. */
 static void on_waits(struct oracle *oracle, const struct oracle_op *op)
 {
     const struct oracle_try *try = oracle_find_try(oracle, &op->transaction_id);
@@ -385,6 +404,7 @@ void oracle_cross_answered(struct oracle *oracle, const struct oracle_op *op, co
         on_parts(oracle, op, msg->u.settle_reply.parts);
     } else if (msg->tag == TAG_outcome_reply && op->tag == TAG_outcome_req) {
         struct oracle_try *try = oracle_find_try(oracle, &op->transaction_id);
+        /* "Not committed" is also a promise to store nothing more up to the deadline. */
         if (!msg->u.outcome_reply.committed)
             oracle_check_promise(oracle, op);
         if (try != NULL && !msg->u.outcome_reply.committed)
@@ -435,6 +455,7 @@ static void on_part(struct oracle *oracle, uint32_t node, uint32_t tx,
     oracle_append_answered(oracle, &op, reply);
 }
 
+/* Tells whether ERR_MAXSIZE is plausible, by a generous estimate of each key's overhead. */
 static bool is_too_large(const struct oracle *oracle, const struct oracle_op *op)
 {
     const struct bucket_config *config = &oracle->cluster->swarm.config;
@@ -444,6 +465,9 @@ static bool is_too_large(const struct oracle *oracle, const struct oracle_op *op
     return bytes > min_u64(config->transaction_bytes_max, config->segment_bytes / 4);
 }
 
+/* A refusal needs a reason: the acknowledgement of a group's event may have failed, the transaction
+ * is invalid, too large or late, or the error is one that a plain append may get here. A claim is a
+ * refusal that rests on what is stored, and is checked later against the log. */
 static void on_refusal(struct oracle *oracle, const struct oracle_op *op,
                        const struct msg_fail_reply *reply)
 {

@@ -1,11 +1,17 @@
-/* Checks what the replies of simulated replicas show of deletions. A replica that has committed an
- * erasure never shows the content, and none shows an event without its content ("emptied") that
- * nobody has deleted. All replies agree on what a deletion has deleted, and retention by age trims
- * no event early. Where streams begin is judged with the reads (cl_oracle_read.c).
+/* Checks what the replies of simulated replicas show of deletions. An erasure removes the content
+ * of events, and a trim drops a stream's oldest ones. A replica that has committed an erasure never
+ * shows the content, and none shows an event without its content ("emptied") that nobody has
+ * deleted. All replies agree on what a deletion has deleted, and retention by age trims no event
+ * early. Where streams begin is judged with the reads (cl_oracle_read.c).
  *
  * Times such as `erased_at` are watermarks: counts of a partition's committed events. Each event
  * keeps the highest watermark at which it was seen intact (`whole_at`) and the lowest at which it
- * was seen emptied. A deletion is itself an event, whose metadata is called its report. */
+ * was seen emptied. A deletion is itself an event, whose metadata is called its report.
+ *
+ * The model is the simulator's record of the log, and `known` is how much of a partition it has
+ * seen without a gap. A `tx` is one append, and an "ask" one deletion that it requests. A tx that
+ * `deletes` is a deletion, one `by_rule` was made by a retention policy, and one that is `placed`
+ * was seen in the log. An event is `doubtful` if a history that was lost may have deleted it. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,6 +23,8 @@ static void judge_shown(struct oracle *oracle, const struct tx *tx, uint32_t i);
 static void judge_report(struct oracle *oracle, const struct tx *tx);
 static void judge_age(struct oracle *oracle, const struct tx *tx);
 
+/* Records that a reply of `node` shows event i of `tx`. That node had committed `low` events of the
+ * partition before. */
 void oracle_delete_see(struct oracle *oracle, uint32_t node, const struct rec_stored_event *event,
                        struct tx *tx, uint32_t i, uint64_t low)
 {
@@ -89,6 +97,8 @@ void oracle_delete_judge_all(struct oracle *oracle)
     }
 }
 
+/* Compares the number of deleted events by the model with the number that a reply has told. NEVER
+ * means unknown. */
 void oracle_delete_judge_count(struct oracle *oracle, const struct tx *tx)
 {
     if (tx->deleted != NEVER && tx->deleted_told != NEVER && tx->deleted != tx->deleted_told)
@@ -125,7 +135,9 @@ static void judge_shown(struct oracle *oracle, const struct tx *tx, uint32_t i)
                     event->emptied_node, tx->partition, tx->first_seq + i, event->emptied_at);
 }
 
-/* A deletion's metadata must name its log entry, and the stream's first version afterwards. */
+/* A deletion's metadata must name its log entry, and the stream's first version afterwards. A
+ * partition's `marks` pair its count of committed events with the committed log index, so two of
+ * them bound the entry's index. */
 static void judge_report(struct oracle *oracle, const struct tx *tx)
 {
     const struct oracle_partition *p = &oracle->partitions[tx->partition];
@@ -151,7 +163,8 @@ static void judge_report(struct oracle *oracle, const struct tx *tx)
 /* --- rules by age --- */
 
 /* Retention must trim no event that is younger than its policy says, whatever the wall clocks say.
- * Monotonic clocks that jump or run fast make an event seem older, and that much is allowed. */
+ * Monotonic clocks that jump or run fast make an event seem older, and that much is allowed. The
+ * youngest trimmed event is no older than the first arrival of its append (`came_ns`). */
 static void judge_age(struct oracle *oracle, const struct tx *tx)
 {
     const struct model *model = &oracle->model;

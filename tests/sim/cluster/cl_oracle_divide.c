@@ -1,9 +1,15 @@
-/* Tests the division of a bucket's log, which `restore --buckets` uses, on what a simulated run has
- * left. In one seed of SEED_SHARE, a copy of each replica's disk (the parent) is divided into 2 to
- * 8 children. Each child must have the parent's transactions of its partitions, in order and
- * unchanged but for the log index that a deletion names. It must also have valid positions, and the
- * parent's locks (holds) and consumer groups for those partitions. All logs are read by a pass over
- * their files, which the division doesn't use. */
+/* Tests the division of a bucket's log into the logs of several buckets, which `restore --buckets`
+ * uses, on what a simulated run has left. In one seed of SEED_SHARE, a copy of each replica's disk
+ * (the parent) is divided into 2 to 8 children. Each child must have the parent's transactions of
+ * its partitions, in order and unchanged but for the log index that a deletion names. It must also
+ * have valid positions, and the parent's locks (holds) and consumer groups for those partitions.
+ * All logs are read by a pass over their files, which the division doesn't use.
+ *
+ * A bucket is a shard with one log, and has the partitions whose number modulo the bucket count is
+ * its own. A position is an event's number in the global order. A log's `high` is its highest
+ * position, or the highest bound that an ENTRY_BOUND has promised readers. ENTRY_PREPARE and
+ * ENTRY_SETTLED take and release the locks of a two-phase commit, and ENTRY_GROUP changes consumer
+ * groups. */
 #include "tests/sim/cluster/cl_oracle.h"
 
 #include "bucketd/core/division.h"
@@ -153,6 +159,7 @@ static const char *read_log(struct whole_log *log)
     return NULL;
 }
 
+/* Tells whether the checkpoint that opens a segment describes the end of the log before it. */
 static bool follows(const struct whole_log *log, const struct wal_scan_result *next)
 {
     const struct checkpoint *begin = &next->checkpoint;
@@ -171,6 +178,7 @@ static void on_entry(void *ctx, const struct wal_entry *entry)
     buf_append_span(&log->bytes, entry->bytes);
 }
 
+/* The log records a truncation, which drops the entries from `from_idx` on. */
 static void on_cut(void *ctx, uint64_t from_idx)
 {
     struct whole_log *log = ctx;
@@ -231,6 +239,7 @@ static const char *compare_entries(const struct whole_log *parent, const struct 
                : "its highest position or bound differs";
 }
 
+/* The entries of groups and locks are left out here, and compared by their effect below. */
 static bool must_have(const struct whole_log *child, const struct live_entry *entry)
 {
     if (entry->head.kind == ENTRY_TX)
@@ -289,7 +298,8 @@ static bool is_renumbered(struct event_read *old, struct event_read *own, uint64
     return same;
 }
 
-/* Checks the child's positions as `sierradb verify` does. */
+/* Checks the child's positions as `sierradb verify` does. They must ascend, and lie in the child's
+ * lane, its share of the numbers. */
 static const char *check_positions(const struct whole_log *child)
 {
     struct verify_positions positions = {
@@ -375,6 +385,8 @@ static bool have_same_holds(const struct whole_log *parent, const struct whole_l
 
 /* --- groups --- */
 
+/* A group has one `part` for each partition, with the next event to deliver and the pending
+ * (unacknowledged) ones. */
 static const char *compare_groups(const struct whole_log *parent, const struct whole_log *child)
 {
     uint64_t parts = 0;

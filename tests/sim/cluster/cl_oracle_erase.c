@@ -4,8 +4,15 @@
  * (`gone_idx`), the mark gets onto no disk again, be that new or repaired. At the end, when clients
  * rest, all replicas say so in time, and retention by age empties its streams.
  *
- * A trimmed event that a replica's log has lost is in none of its sorted runs: nobody could find
- * it there. */
+ * A trimmed event that a replica's log has lost is in none of its sorted runs, which are derived
+ * copies of the log's segments: nobody could find it there.
+ *
+ * An erasure removes the content of events, and a trim drops a stream's oldest ones. Both are
+ * events in a partition's stream `$deletions`. An event's `erased_at` is the sequence number of its
+ * erasure plus 1, or NEVER. A partition's `marks` are not those in the content: they pair its count
+ * of committed events with the committed log index. Most checks are off once the only replica has
+ * lost events for good (`crippled`), and while a node is on an old copy of its disk
+ * (`restored`). */
 #include <stdlib.h>
 #include <string.h>
 
@@ -94,10 +101,12 @@ void oracle_delete_rewind(struct oracle *oracle)
         oracle->partitions[p].deletions_judged = 0;
 }
 
+/* Is asked again and again at the end of a run. Returns true once retention has emptied its streams
+ * and each replica has carried out the last erasure, and fails the run if that takes too long. */
 bool oracle_erasures_are_done(struct oracle *oracle)
 {
     struct cluster *cluster = oracle->cluster;
-    /* A single replica can't write a damaged file anew, and goes on saying that it waits. */
+    /* A single replica can't compact a corrupt file, so its erasures never end. */
     if (!has_deletions(oracle) || cluster->crippled)
         return true;
     learn_deletions(oracle);
@@ -125,6 +134,8 @@ bool oracle_erasures_are_done(struct oracle *oracle)
     return true;
 }
 
+/* Sorted runs are compared only on a node without injected harm, and without runs or leftover files
+ * that it is about to drop. */
 void oracle_delete_at_rest(struct oracle *oracle)
 {
     const struct cl_nodes *replicas = &oracle->cluster->wanted;
@@ -142,8 +153,8 @@ void oracle_delete_at_rest(struct oracle *oracle)
         search_disk(oracle, replicas->list[i], UINT64_MAX);
 }
 
-/* Nobody appends any more, so soon nothing is left of the streams with such a rule. The leader
- * looks at each segment once, in a few steps. */
+/* Nobody appends any more, so soon nothing is left of the streams with a retention policy by age.
+ * The leader looks at each segment once, in a few steps. */
 static bool aged_are_gone(struct oracle *oracle)
 {
     const struct model *model = &oracle->model;
@@ -166,6 +177,8 @@ static bool aged_are_gone(struct oracle *oracle)
     return true;
 }
 
+/* Collects the log indexes of new erasures. The model's streams from `written_count` on are the
+ * `$deletions`. */
 static void learn_deletions(struct oracle *oracle)
 {
     const struct model *model = &oracle->model;
@@ -189,7 +202,8 @@ static void learn_deletions(struct oracle *oracle)
 
 /* Advances `gone_idx`, which `sierradb deletions` calls gone: all nodes that have a log, even a
  * quarantined one, have reported the erasure, and no older message is still in the network. Seeds
- * that put back old copies of disks are exempt, since these bring content back, as backups do. */
+ * that put back old copies of disks are exempt, since these bring content back, as backups do.
+ * `going_idx` is the candidate, which waits for the messages that were sent before `going_ns`. */
 static void learn_gone(struct oracle *oracle)
 {
     const struct cluster *cluster = oracle->cluster;

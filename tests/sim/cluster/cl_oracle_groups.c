@@ -1,7 +1,8 @@
 /* Checks consumer groups by their requests and replies, from which it keeps each event's history in
  * each group (struct fate). These must hold:
  *
- * - A group delivers only events of its key, and none that was deleted before the request came.
+ * - A group delivers only events of its key (a stream, or a selection of streams), and none that
+ *   was erased before the request came. A group on a stream also omits trimmed events.
  * - In an ordered group, the earlier events of a partition key are acknowledged or in the same
  *   reply.
  * - An event goes to no other request during its lease, unless a request may have released it.
@@ -9,7 +10,13 @@
  * - At the end, each event has been acknowledged or deleted.
  *
  * Inside the replicas, a delivery must be committed before its reply, and all must have the same
- * groups at the same committed index. Most checks are off if a run may lose events (is_blind). */
+ * groups at the same committed index. Most checks are off if a run may lose events (is_blind).
+ *
+ * All groups are ordered and have leases, except CL_GROUP_OF_STREAM, which reads the model's stream
+ * 0. A `place` names an event by its partition and its version in that group, or its sequence
+ * number in the others. `op` is the oracle's record of a request, and its `token` identifies the
+ * request across retries. The model is the simulator's record of the log. inside_fail reports what
+ * no client could see. */
 #include <stdlib.h>
 
 #include <xxhash.h>
@@ -58,6 +65,8 @@ static bool is_blind(const struct oracle *oracle)
     return oracle->rewound || oracle->cluster->crippled;
 }
 
+/* Tells whether the event may have been taken from its consumer: by a request that named it, or by
+ * one that gave back all that a client held (`loosened`). */
 static bool is_loose(const struct oracle *oracle, const struct oracle_op *op,
                      const struct fate *fate)
 {
@@ -160,6 +169,8 @@ void oracle_acks_stored(struct oracle *oracle, const struct oracle_op *op)
         fate->acknowledged_ns = oracle_now(oracle);
 }
 
+/* Tells whether an append may be refused for the event that it acknowledges, which another request
+ * may have acknowledged or taken away. */
 bool oracle_acks_may_fail(struct oracle *oracle, const struct oracle_op *op)
 {
     const struct fate *fate = fate_of(oracle, op->group, op->place);
@@ -183,6 +194,7 @@ void oracle_group_answered(struct oracle *oracle, const struct oracle_op *op,
     }
 }
 
+/* An error that no retry can cure (ERR_CLASS_NONE) needs an injected fault as its cause. */
 void oracle_group_failed(struct oracle *oracle, const struct oracle_op *op,
                          const struct msg_fail_reply *reply)
 {
@@ -211,6 +223,8 @@ static uint64_t committed_at(const struct oracle *oracle, uint32_t partition,
     return oracle_committed_before(oracle, partition, op->arrived_ns);
 }
 
+/* Judges the events of one reply. `behind` has, for each stream, the sequence number after the
+ * reply's last event with the same partition key. */
 static void judge_events(struct oracle *oracle, const struct oracle_op *op, struct span found)
 {
     const struct model_stream *streams = oracle->model.streams;
@@ -218,7 +232,7 @@ static void judge_events(struct oracle *oracle, const struct oracle_op *op, stru
     struct rec_stored_event event;
     while (found.len > 0 && !oracle_failed(oracle) &&
            rec_next_stored_event(&found, &event) == ERR_OK) {
-        if (op->group == CL_GROUP_OF_STREAM) { /* it doesn't say what was asked for */
+        if (op->group == CL_GROUP_OF_STREAM) { /* such a reply omits the stream and its key */
             event.stream = span_of(streams[0].name, streams[0].name_len);
             event.partition_key = streams[0].key;
         }
@@ -297,6 +311,8 @@ static void judge_lease(struct oracle *oracle, const struct oracle_op *op, struc
 
 /* --- replicas --- */
 
+/* Compares the node's groups at the committed index with those of the others. Its ledger has them
+ * twice: as committed, and with the uncommitted changes (`newest`). */
 void oracle_groups_step(struct oracle *oracle, uint32_t node, uint64_t idx)
 {
     const struct ledger *ledger = &cluster_bucket(oracle->cluster, node)->ledger;

@@ -4,10 +4,14 @@
  * has no event. A gap is compared with the events that are known, and with each later one.
  *
  * Positions must also be unique, follow each partition's sequences, exceed what the sender had been
- * told (its causes), and lie in the bucket's lane, which is its share of the numbers. A log's
- * `high` is its highest position or promised bound: a promise must be committed, and replicas agree
- * on `high`. Some events are those of the neighbour, a modelled second bucket. Events that were
- * stored without a position (UNSTAMPED) have computed ones. */
+ * told (its causes), and lie in the lane of their bucket, a shard with one log. A lane is its share
+ * of the numbers. A log's `high` is its highest position or promised bound: a promise must be
+ * committed, and replicas agree on `high`. Some events are those of the neighbour, a modelled
+ * second bucket. Events that were stored without a position (UNSTAMPED) have computed ones.
+ *
+ * A `tx` is one append, whose `position` is that of its first event, or 0 until a reply shows it.
+ * `op` is the oracle's record of a request. `reached` is the highest position of a committed event.
+ * inside_fail reports what no client could see, and a `crippled` run has lost events for good. */
 #include "tests/sim/cluster/cl_oracle.h"
 
 #include "bucketd/core/bucket_internal.h"
@@ -108,6 +112,9 @@ void oracle_on_neighbour_event(struct oracle *oracle, uint64_t position, struct 
     add_event(oracle, (struct ordered_event){position, NO_TX, 0, causes.number}, causes.behind);
 }
 
+/* Inserts an event into the sorted list, and checks it against its cause (`behind`) and all known
+ * gaps. A `number` other than 0 is its rank among pipelined appends, whose positions must ascend in
+ * that order. */
 static void add_event(struct oracle *oracle, struct ordered_event event, uint64_t behind)
 {
     struct oracle_order *order = &oracle->order;
@@ -205,7 +212,8 @@ static void check_gap(struct oracle *oracle, const struct order_gap *gap)
     }
 }
 
-/* An event that may be deleted is wanted only if it passes without its content, too. */
+/* Tells whether the gap's filter would have let the event through. An event that may be deleted is
+ * wanted only if it passes without its content, too. */
 static bool is_wanted(const struct oracle *oracle, const struct order_gap *gap,
                       const struct ordered_event *event)
 {
@@ -219,6 +227,8 @@ static bool is_wanted(const struct oracle *oracle, const struct order_gap *gap,
 
 /* --- what buckets are asked --- */
 
+/* A close_req asks for the promise that nothing more is stored up to its position. A `strong` one
+ * is linearizable, so its reply must reach all that was committed before (`need`). */
 bool oracle_order_arrives(struct oracle *oracle, struct oracle_op *op, const struct msg *msg)
 {
     if (msg->tag == TAG_close_req) {
@@ -267,6 +277,9 @@ static void on_promise(struct oracle *oracle, const struct oracle_op *op, uint64
     oracle_check_promise(oracle, op);
 }
 
+/* A promise must be covered by a committed bound or position in the leader's log. A leader of
+ * several voters must be `settled`, with an entry of its term committed. A strong reply in the
+ * instant of the request can't have asked a quorum. */
 void oracle_check_promise(struct oracle *oracle, const struct oracle_op *op)
 {
     const struct replica_state *state = &oracle->nodes[op->node].state;
@@ -289,6 +302,9 @@ void oracle_check_promise(struct oracle *oracle, const struct oracle_op *op)
 
 /* --- replicas --- */
 
+/* Runs after each event-loop iteration of a node. A bound may lie only a fixed distance above the
+ * highest position. The shelf, the read cache that a bucket shares with the process that serves
+ * clients, must tell `reached`. The oracle's log keeps `high` plus 1, so that 0 means not seen. */
 void oracle_order_step(struct oracle *oracle, uint32_t node)
 {
     struct oracle_order *order = &oracle->order;

@@ -1,8 +1,11 @@
 /* Checks at the end of a run, when the logs are known whole, that each transaction over several
  * keys took effect as if in one step, at the moment when its commit record was committed.
  *
- * A part is what a transaction writes to one key, and the part of its last key is the commit
- * record. A try is one attempt at a transaction, and has its own transaction id. These must hold:
+ * A part is what a transaction writes to one key, and the part of the last key that it writes, in a
+ * fixed order of keys, is the commit record. The other keys are prepared (locked) before it, and
+ * their parts are stored after it. A position is a number in the global order of events, and a
+ * deadline is the highest one that the commit may take. A try is one attempt at a transaction, and
+ * has its own transaction id. These must hold:
  *
  * - All parts are stored, by one try that wasn't aborted, or none is. Users were told nothing else.
  * - The commit record's position lies after the prepares, within the deadline, and before the other
@@ -10,7 +13,14 @@
  * - Watched keys were unchanged at the commit, and nothing changes a key between the commit and its
  *   part. Transactions on one key are stored in the order of their commits.
  * - A linearizable read that began after the commit sees the part, and so does a later read from a
- *   replica that had reached the commit. */
+ *   replica that had reached the commit.
+ *
+ * A `cross` is such a transaction. Each key in the real bucket has a `tx`, which is `placed` if it
+ * is in the log, and has no events if the key is only watched. A key with NO_TX lies in the
+ * neighbour, a modelled second bucket. A cross that `borrows` reuses the parts of others, and an
+ * `old` one was made before old copies of the disks were put back. A watermark is a count of a
+ * partition's events, and a partition's `marks` say when, and at which log index, that count was
+ * committed. */
 #include "tests/sim/cluster/cl_oracle.h"
 
 /* A read of a stream, or a query of a key, up to the watermark of its answer. */
@@ -121,6 +131,8 @@ static bool is_committed(struct oracle *oracle, struct cross *cross)
     return true;
 }
 
+/* A committed transaction was acknowledged, or its user was left `uncertain`. No call that began
+ * after the commit may be refused for what is stored, as it must be recognised as a repeat. */
 static void judge_told(struct oracle *oracle, const struct cross *cross)
 {
     if (!cross->acked && !cross->uncertain)
@@ -142,7 +154,7 @@ static void judge_tries(struct oracle *oracle, struct cross *cross)
         judge_positions(oracle, cross, try);
 }
 
-/* A cut at any position has all prepares if it has the commit, and no part without it. */
+/* A backup up to any position has all prepares if it has the commit, and no part without it. */
 static void judge_positions(struct oracle *oracle, struct cross *cross,
                             const struct oracle_try *try)
 {
@@ -185,7 +197,8 @@ static bool changes_key(const struct model *model, const struct tx *tx, const st
 
 /* The log must be as if the key had been written, or compared, at the moment of the commit: nothing
  * gets in before the part, and nothing that was committed earlier comes behind. The model checks
- * the conditions of a part where it stands. */
+ * the conditions of a part where it stands. `decides` means that this key's part is the commit
+ * record. */
 static void judge_key(struct oracle *oracle, const struct cross *cross, const struct tx *own,
                       bool decides)
 {
@@ -218,6 +231,8 @@ static void judge_key(struct oracle *oracle, const struct cross *cross, const st
     }
 }
 
+/* Fails if a read ended before the part although it began after the commit. A read's `idx` is the
+ * log index that its replica had committed, or UINT64_MAX if the read was linearizable. */
 static void judge_reads(struct oracle *oracle, const struct cross *cross, const struct tx *part)
 {
     for (size_t i = 0; i < BUF_COUNT(struct stream_read, &oracle->cross.reads); i++) {

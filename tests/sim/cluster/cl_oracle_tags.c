@@ -6,7 +6,10 @@
  * have no events that were truncated from the log.
  *
  * A position is an event's number in the global order, and a watermark is a count of a partition's
- * committed events. */
+ * committed events. A condition is a query and a position, and refuses an append if an event after
+ * that position matches. A page covers the positions from `from` to `to`, or to before `next` if it
+ * has `more`. Deleted events never match, and an event is `doubtful` if a history that was lost may
+ * have deleted it. */
 #include "bucketd/core/bucket_internal.h"
 #include "tests/sim/cluster/cl_oracle.h"
 #include "tests/sim/cluster/model_tags.h"
@@ -59,6 +62,8 @@ void oracle_on_page(struct oracle *oracle, const struct oracle_op *op,
     oracle->totals.pages++;
 }
 
+/* Checks that none of the partition's first k events, which precede the transaction, matches one of
+ * its conditions. */
 void oracle_judge_conditions(struct oracle *oracle, const struct tx *tx, uint64_t k)
 {
     /* The transaction's netd may have read in a history that was lost. */
@@ -160,7 +165,7 @@ static bool was_found(const struct oracle *oracle, const struct page *page, uint
 }
 
 /* Checks a node's index files as `sierradb verify` does. Files that can't be opened are being
- * replaced. */
+ * replaced. The last segment is still open, and is left out. */
 static void check_indexes(struct oracle *oracle, uint32_t node)
 {
     const struct segments *segments = &cluster_bucket(oracle->cluster, node)->segments;

@@ -1,12 +1,18 @@
-/* Checks how a bucket's voters change (docs/internals/replication.md, "Members"). A CONFIG is the
- * log entry that names the voters, and a replica is released when its node removes it.
+/* Checks how the voters of a bucket, a Raft group, change (docs/internals/replication.md,
+ * "Members"). A CONFIG is the log entry that names the voters, and a replica is released when its
+ * node removes it.
  *
- * - A change adds or removes one voter, or goes from one voter to three.
+ * - A change adds or removes one voter, or goes from one voter to three. One voter becomes two only
+ *   in a bucket that began with two nodes (its birth).
  * - A leader changes the voters only after an entry of its term and the last change are committed.
  * - A node without a vote is sent no uncommitted entry from the CONFIG in force onwards.
  * - While a CONFIG isn't durable on the leader, the leader sends no entry that isn't durable.
  * - No replica is released that the committed CONFIG names, or on the word of an earlier term.
- * - At the end, there are as many voters as the target placement has nodes. */
+ * - At the end, there are as many voters as the target placement has nodes.
+ *
+ * A CONFIG is in force as soon as it is in a node's log. It names each voter with the id of its
+ * disk, so that a replica with a new disk isn't the old voter. inside_fail reports a violation that
+ * no client could see. */
 #include "tests/sim/cluster/cl_oracle.h"
 
 #include "bucketd/core/bucket_internal.h"
@@ -19,6 +25,8 @@ static struct oracle_voters in_force(const struct oracle *oracle, uint32_t node)
 static uint32_t mask_of(const struct oracle_voters *config);
 static bool is_majority(const struct oracle_voters *config, uint32_t mask);
 
+/* Runs after each event-loop iteration of a node. `self` still has the state from before it. A
+ * replica is `leaving` once it has asked to be removed. */
 void oracle_voters_step(struct oracle *oracle, uint32_t node, const struct replica_state *now)
 {
     struct oracle_node *self = &oracle->nodes[node];
@@ -38,6 +46,7 @@ void oracle_voters_step(struct oracle *oracle, uint32_t node, const struct repli
                     self->state.term, self->unwanted_term);
 }
 
+/* A tick is a leader's heartbeat. JUDGED_UNWANTED tells a replica without a vote to leave. */
 void oracle_voters_tick(struct oracle *oracle, uint32_t to, const struct msg_tick *tick)
 {
     struct oracle_node *other = &oracle->nodes[to];
@@ -51,7 +60,7 @@ static void check_change(struct oracle *oracle, uint32_t node, const struct repl
     const struct oracle_voters *last = &oracle->nodes[node].in_force;
     uint32_t differ = (uint32_t)__builtin_popcount(mask_of(last) ^ mask_of(next));
     if (differ == 0)
-        return; /* it names disks */
+        return; /* only disk ids have changed */
     bool of_one = last->voters.count == 1;
     bool to_three = of_one && next->voters.count == 3 && differ == 2;
     bool by_one = differ == 1 && (!of_one || oracle->cluster->swarm.birth.count == 2);
@@ -70,6 +79,7 @@ static void check_change(struct oracle *oracle, uint32_t node, const struct repl
                     node, next->idx, last->idx);
 }
 
+/* Records the newest committed CONFIG. One before LOG_BEGUN_IDX names no disks yet. */
 static void on_committed(struct oracle *oracle, const struct oracle_voters *config)
 {
     if (config->idx < LOG_BEGUN_IDX || config->idx <= oracle->committed.idx)
@@ -137,6 +147,8 @@ bool oracle_is_voter(const struct oracle *oracle, uint32_t node)
     return (mask_of(&oracle->committed) >> node & 1) != 0;
 }
 
+/* Tells whether the nodes in `mask` are a majority of this node's voters, before or after its last
+ * iteration. */
 bool oracle_voters_suffice(const struct oracle *oracle, uint32_t node, uint32_t mask)
 {
     struct oracle_voters now = in_force(oracle, node);

@@ -1,5 +1,7 @@
-/* Drives the clocks from which a simulated netd proposes positions, the numbers that order all
- * events. Wall clocks may be wrong and jump, positions begin at a random time, and netd restarts.
+/* Drives the clocks from which a simulated netd, the process that routes clients' requests,
+ * proposes positions. These numbers order all events, and are about the nanoseconds since 1970. A
+ * bucket, a shard with one log, stores an append at its proposal or above. Wall clocks may be wrong
+ * and jump, positions begin at a random time, and netd restarts.
  *
  * The property under test is causality: an append gets a higher position than any that its node has
  * told a user before (`told`). This file checks that each proposal is above `told` and that the
@@ -11,10 +13,12 @@
 #include "tests/sim/cluster/cl_internal.h"
 
 #define YEAR_NS (365ULL * 24 * 3600 * SECOND)
-/* A little less than a new netd waits for its buckets. Beyond that, causes rest on the clock. */
+/* A new netd holds appends back until its buckets have told their positions, for a little longer
+ * than this. After that, causality depends on its wall clock. */
 #define CLOCK_WAIT_NS (1900 * MS)
-/* A lane is a bucket's share of each tick of positions. In seeds with `late_in_lanes`, clocks show
- * only times that are this far from a lane's end. */
+/* A lane is a bucket's share of each tick, a block of POSITION_TICK positions, which the two
+ * buckets halve. In seeds with `late_in_lanes`, clocks show only times that are this far from a
+ * lane's end. */
 #define LANE_LEFT 3u
 /* These chances are in millionths, for each turn of a client. */
 #define JUMP_CHANCE    5000u
@@ -33,7 +37,8 @@ static uint64_t wall_ns(const struct cluster *cluster, uint32_t node)
     return cluster->swarm.late_in_lanes ? ns - ns % width + width - LANE_LEFT : ns;
 }
 
-/* Often all clocks jump together, since the median hides a minority. */
+/* Often all clocks jump together, since netd takes the median of all nodes' clocks, which hides a
+ * minority. */
 static void set_clocks(struct cluster *cluster, struct prng *prng)
 {
     const uint64_t errors_ns[] = {
@@ -118,6 +123,8 @@ bool positions_may_restart(const struct cl_client *client)
     return client->request_count == 0 && !client->worker.asks && positions_are_idle(client);
 }
 
+/* Only on a single node must a new netd exceed all that the old one has told, so `told` begins anew
+ * in a cluster. */
 void positions_restart_netd(struct cl_client *client)
 {
     struct cluster *cluster = client->cluster;
@@ -140,6 +147,9 @@ static void hear_clocks(struct cl_client *client)
     }
 }
 
+/* Tells whether netd takes appends now. If a restarted netd hasn't heard from the real bucket
+ * (`heard_home`) within CLOCK_WAIT_NS, it is excused from `told`. PLANTED is true in a run with
+ * that deliberate bug. */
 bool positions_have_room(struct cl_client *client)
 {
     struct cl_positions *own = &client->positions;
@@ -153,7 +163,10 @@ bool positions_have_room(struct cl_client *client)
            PLANTED(&client->cluster->swarm.config, PLANT_LEARN_AT_START);
 }
 
-/* Pipelines keep their order where one netd is the only source of events, and none waits. */
+/* Returns what the oracle must demand of an append that is sent now. It must lie `behind` all that
+ * its node has told, and any end of the store that a reader has got (`barrier`). A `number` also
+ * demands the order of sending, which holds where one netd is the only source of events, and none
+ * waits. */
 struct order_causes positions_causes(struct cl_client *client)
 {
     struct cl_positions *own = &client->positions;
@@ -189,7 +202,9 @@ static void on_neighbour_answer(struct call *done, const struct msg *reply)
     positions_on_answer(call->client, reply);
 }
 
-/* Users see a low proposal only if its bucket doesn't happen to be further. */
+/* Users would notice a low proposal only if its bucket doesn't happen to be further, so this looks
+ * inside. Such checks are off with the option `outside`, and once the only replica has lost events
+ * for good (`crippled`). */
 void positions_on_proposal(struct cl_client *client, uint64_t proposal)
 {
     struct cluster *cluster = client->cluster;

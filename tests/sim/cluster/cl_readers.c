@@ -1,8 +1,14 @@
-/* Simulates the users of a netd who read events by position, their number in the global order,
- * through the real netd/order. They read ranges in both directions, follow live events, and ask for
- * the end of the store. They tell the oracle each event that they get, and each range in which they
- * get none (a gap). This file itself checks that events come in order and pass the filter, and that
- * the end is at or above each position that was acknowledged before the question. */
+/* Simulates the users of a netd, the process that serves clients, who read events by position,
+ * their number in the global order, through the real netd/order. They read ranges in both
+ * directions, follow live events, and ask for the end of the store. They tell the oracle
+ * (cl_oracle_order.c), which compares that with the logs, each event that they get, and each range
+ * in which they get none (a gap). This file itself checks that events come in order and pass the
+ * filter, and that the end is at or above each position that was acknowledged before the
+ * question.
+ *
+ * A reader's `next` is the first position that it hasn't passed, and `left` how many events it
+ * still wants. The store is known to reach `covered`. Events that were stored before positions
+ * began have computed ones, up to POSITION_OLD_END. Later positions are about nanoseconds. */
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
 #include "tests/sim/cluster/model_tags.h"
@@ -32,7 +38,9 @@ void readers_release(struct cl_client *client)
     client->readers.acked = 0;
 }
 
-/* The first reader follows. When faults have ended, it must get everything. */
+/* Starts, ends and wakes readers. Reader 0 follows live events, and must get everything when the
+ * faults have ended. A reader that has failed tries again from where it is. `readers->acked` is 0
+ * unless a question for the end is open. */
 void readers_turn(struct cl_client *client)
 {
     struct cl_readers *readers = &client->readers;
@@ -115,6 +123,8 @@ static void end(struct cl_reader *reader)
     reader->is_open = false;
 }
 
+/* Takes events until the reader must wait, has reached its end, or wants no more. The real reader
+ * moves `range->from` past what it has ruled out, which is a gap, too. */
 static void take_events(void *ctx)
 {
     struct cl_reader *reader = ctx;
@@ -168,7 +178,8 @@ static void pass(struct cl_reader *reader, uint64_t last)
     reader->next = last + 1;
 }
 
-/* Asks for the end of the store, as EPOSITION does. */
+/* Asks for the end of the store, as EPOSITION does. Later appends must exceed the answer
+ * (`barrier`). A `crippled` run has lost events for good. */
 static void find_end(void *ctx)
 {
     struct cl_client *client = ctx;

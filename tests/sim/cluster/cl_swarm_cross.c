@@ -1,9 +1,15 @@
 /* Draws the faults and the workload of a seed that has transactions over several partition keys.
  *
  * Some seeds are peaceful: their crashes and other faults are off, so that no recovery hides a
- * deadlock or a stall. Many planted bugs show only under certain faults or settings. The table
- * `needs` names these, and a run with such a bug is adjusted to them. A "hold" is the lock that a
- * prepared transaction has on a key, and the "neighbour" is the store's second, modelled bucket. */
+ * deadlock or a stall. Many planted bugs, which are switched on deliberately to test the checks,
+ * show only under certain faults or settings. The table `needs` names these, and a run with such a
+ * bug is adjusted to them. A "hold" is the lock that a prepared transaction has on a key, and the
+ * "neighbour" is the store's second, modelled bucket.
+ *
+ * A "swarm" is all that a seed of the cluster simulator draws. PICK draws one of its arguments, and
+ * chances are in millionths. An allowance is the time that one attempt at a transaction may take,
+ * or 0 for the default. The neighbour may be "away", and then takes no request, or "stuck", and
+ * then can't end a hold. Tokens are idempotency keys. */
 #include "tests/sim/planted/planted.h"
 #include "common/placement.h"
 #include "tests/sim/cluster/cl_internal.h"
@@ -13,9 +19,9 @@
 enum need {
     NEEDS_PEACE = 1 << 0,     /* a deadlock, or a stall */
     NEEDS_HURRY = 1 << 1,     /* allowances of a few ms */
-    NEEDS_LONG_HOLD = 1 << 2, /* of the real bucket */
+    NEEDS_LONG_HOLD = 1 << 2, /* long holds in the real bucket */
     NEEDS_STUCK = 1 << 3,     /* the real bucket decides, and is asked about it seconds later */
-    NEEDS_LEADERS = 1 << 4,   /* they end often */
+    NEEDS_LEADERS = 1 << 4,   /* leaders end often */
     NEEDS_ERASURES = 1 << 5,
     NEEDS_TOKENS = 1 << 6,
     NEEDS_GROUPS = 1 << 7,
@@ -60,6 +66,7 @@ void cl_swarm_prepare_transactions(struct cl_swarm *swarm, const struct cl_optio
 {
     const unsigned need = needs[options->plant];
     bool *faults = swarm->faults;
+    /* The classes below CL_DELETE are the faults, and most from there on are workloads. */
     swarm->peaceful = prng_chance(prng, PEACEFUL_CHANCE);
     if (options->plant != PLANT_NONE)
         swarm->peaceful = (need & NEEDS_PEACE) != 0;
@@ -73,7 +80,7 @@ void cl_swarm_prepare_transactions(struct cl_swarm *swarm, const struct cl_optio
     faults[CL_NETD] |= (need & NEEDS_NETD_ENDS) != 0;
     if ((need & NEEDS_LEADERS) != 0)
         faults[CL_KILL] = faults[CL_POWER] = faults[CL_LINK] = faults[CL_CUT] = true;
-    if ((need & NEEDS_SPLIT_SETTLING) != 0) { /* they are committed apart where a segment ends */
+    if ((need & NEEDS_SPLIT_SETTLING) != 0) { /* a segment's end parts their commits */
         swarm->config.segment_bytes = 4 << 10;
         swarm->config.event_bytes_max = 1500;
         swarm->config.transaction_bytes_max = 2000;
@@ -91,6 +98,8 @@ void cl_swarm_prepare_transactions(struct cl_swarm *swarm, const struct cl_optio
     }
     if ((need & (NEEDS_LONG_HOLD | NEEDS_STUCK | NEEDS_SPLIT_SETTLING)) != 0 && !faults[CL_GONE]) {
         struct bucket_config *config = &swarm->config;
+        /* The last key decides a transaction, and keys are ordered by bucket. So the real bucket
+         * tends to decide as bucket 1, and to hold locks as bucket 0. */
         config->bucket = (need & NEEDS_STUCK) != 0;
         (void)placement_replicas(config->bucket, swarm->nodes, config->replica_count,
                                  config->replicas);

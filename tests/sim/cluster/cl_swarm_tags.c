@@ -1,8 +1,14 @@
 /* Draws the workload of a seed that uses tags: how many tags exist, how often events, conditions
  * and queries have them, and whether their hashes in the index (terms) collide.
  *
- * Some planted bugs show only under certain faults or settings. The table `needs` names these, and
- * a run with such a bug always turns them on. */
+ * Some planted bugs, which are switched on deliberately to test the checks, show only under certain
+ * faults or settings. The table `needs` names these, and a run with such a bug always turns them
+ * on.
+ *
+ * A "swarm" is all that a seed of the cluster simulator draws. PICK draws one of its arguments, and
+ * chances are in millionths. A condition refuses an append if a query has a match. Its search has a
+ * budget, `condition_cost`, and one that needs more is "far". Tags need the global order of events
+ * (CL_ORDER). */
 #include "bucketd/core/index/terms.h"
 #include "tests/sim/planted/planted.h"
 #include "tests/sim/cluster/cl_internal.h"
@@ -49,6 +55,7 @@ void cl_swarm_draw_tags(struct cl_swarm *swarm, int plant, struct prng *prng)
     tags->query_chance = PICK(prng, 100000, 500000, 1000000);
     /* Most seeds have fewer other reasons for a refusal. */
     if (prng_chance(prng, 700000)) {
+        /* Fewer appends expect a version, or watch a stream. */
         workload->exact_chance /= 8;
         workload->guard_chance /= 4;
     }

@@ -1,10 +1,15 @@
-/* Simulates the users of a netd who work with tags, in the cluster simulator. They put tags on
- * events, read by queries, and decide: they append under the condition that no matching event has
- * come since they read. This file only generates the load, which cl_oracle_tags.c judges.
+/* Simulates the users of a netd, the process that serves clients, who work with tags, in the
+ * cluster simulator. They put tags on events, read by queries, and decide: they append under the
+ * condition that no matching event has come since they read. This file only generates the load,
+ * which cl_oracle_tags.c judges.
  *
  * A "reading" is a finished query, kept as the condition that a later append to its key uses. A
  * query has items, of which an event must match one. A name is an event type, a position is an
- * event's number in the global order, and chances are in millionths. */
+ * event's number in the global order, and chances are in millionths.
+ *
+ * A `tx` is one append, which is `invalid` if the store must refuse it. A filter is a packed list
+ * of words, in which FILTER_ITEM begins an item. A mark is a tag that only one event has, by which
+ * cl_oracle_erase.c searches the disks for erased tags. */
 #include "common/position.h"
 #include "tests/sim/cluster/cl_client_internal.h"
 #include "tests/sim/cluster/cl_internal.h"
@@ -105,6 +110,8 @@ void tags_add_to_event(struct cl_client *client, struct tx *tx, uint32_t i)
     buf_release(&tags);
 }
 
+/* Returns a copy of a stored transaction, with the same event ids but other tags on one event, or
+ * NULL. The store must refuse it, and not take it for a retry. */
 struct tx *tags_copy_with_others(struct cl_client *client, const struct tx *original)
 {
     struct prng *prng = &client->tags.prng;
@@ -239,6 +246,7 @@ static struct span draw_name(struct cl_client *client)
     return span_str(names[prng_below(prng, prng_range(prng, 1, NAMES))]);
 }
 
+/* Gives an event the type and tags with which it matches the filter's first item. */
 static void match_first_item(const struct filter *filter, struct span *name, struct buf *tags)
 {
     struct span words = filter->packed;
@@ -293,7 +301,8 @@ struct cl_request *tags_invent_query(struct cl_client *client)
 }
 
 /* Keeps a forward page as a reading, and often decides on it. Now and then that is an incomplete
- * page, whose `position` must be just as reliable. */
+ * page, whose `position` must be just as reliable. That field promises that no further match will
+ * be stored at or below it. */
 void tags_on_page(struct cl_request *request, const struct msg_events_reply *page)
 {
     struct cl_client *client = request->client;

@@ -2,7 +2,13 @@
  * takes events from all consumer groups, and acknowledges them alone or with an append, gives them
  * back, forgets them, or claims those of others. It creates a group that it finds missing. When all
  * other work has ended, it drains the groups one by one, and acknowledges whatever is left. This
- * file only generates the load, which cl_oracle_groups.c judges. */
+ * file only generates the load, which cl_oracle_groups.c judges.
+ *
+ * The requests resemble Redis's: GROUP_READ is XREADGROUP, GROUP_LIST is XPENDING, and so on.
+ * GROUP_RETURN gives back what a read may have got although its reply was lost, and names that read
+ * by its `token`. A `place` names an event by its partition and its number there. A parked event is
+ * a dead letter, and belongs to the consumer GROUP_PARKED. `asks` means that a request is in
+ * flight, and `drains` that it was made when no event could come any more. */
 #include <stdlib.h>
 
 #include "common/limits.h"
@@ -69,6 +75,8 @@ static void read_group(struct cl_client *client)
     ask(client);
 }
 
+/* `call` is the first member of struct cl_worker. Moving `end_ns` extends the time that the run may
+ * take to finish. */
 static void on_answer(struct call *call, const struct msg *reply)
 {
     struct cl_client *client = ((struct cl_worker *)call)->client;
@@ -123,6 +131,7 @@ static void on_events(struct cl_client *client, const struct msg_group_reply *re
     size_t count = BUF_COUNT(struct group_place, &places);
     if (count > 0) {
         qsort(places.ptr, count, sizeof(struct group_place), place_order);
+        /* `number` draws the mode of a NACK: silent, fail or fatal. */
         prepare(client, choice < 5 ? GROUP_ACK : GROUP_NACK)->number = prng_below(prng, 3);
         for (size_t i = 0; i < count; i++)
             place_pack(&worker->places, BUF_ITEMS(struct group_place, &places)[i]);

@@ -1,11 +1,13 @@
-/* Tests placement by zones in the cluster simulator. Nodes are given their zone (the "key"
- * node.zone) one by one, and the real placement decides on which nodes the bucket is wanted. As in
- * netd, each node has its own membership list (roster) and ranks, which say whether a node is
- * wanted or has been silent for too long. Gossip spreads both, and cl_grow.c moves the replicas. No
- * replica may move by zones until all nodes have one. From then on, each bucket must be in three
- * zones while each zone has a wanted node.
+/* Tests placement by zones in the cluster simulator. Nodes are given their zone (the configuration
+ * key node.zone) one by one, and the real placement decides on which nodes the bucket, a Raft
+ * group, is wanted. As in netd, the process that talks to other nodes, each node has its own
+ * membership list (roster) and ranks, which say whether a node is wanted or has been silent for too
+ * long. Gossip spreads both, and cl_grow.c moves the replicas. No replica may move by zones until
+ * all nodes have one. From then on, each bucket must be in three zones while each zone has a wanted
+ * node.
  *
- * After the last storm, placement settles. Then a whole zone ends, and never comes back. */
+ * After the last storm, a phase of random faults, placement settles. Then a whole zone ends, and
+ * never comes back. */
 #include <stdlib.h>
 
 #include "tests/sim/planted/planted.h"
@@ -93,7 +95,8 @@ void cl_zones_strike(struct cluster *cluster, struct prng *prng)
         give_key(cluster, (uint32_t)prng_below(prng, cluster->swarm.nodes));
 }
 
-/* Often `cluster keep` at another node makes the same version of the entry at the same time. */
+/* Configures the node's zone. Often another node changes that node's entry at the same time, as the
+ * command `cluster keep` does, so that two different entries have the same version. */
 static void give_key(struct cluster *cluster, uint32_t node)
 {
     struct prng *prng = cl_prng(cluster, CL_ZONES);
@@ -194,6 +197,7 @@ static void place(struct cluster *cluster, uint32_t node)
 
 /* --- what must hold --- */
 
+/* placement_wanted is the placement that ignores zones. */
 static void check_placed(struct cluster *cluster, uint32_t node, const struct placement *placed)
 {
     const struct cl_zones *zones = cluster->zones;
@@ -309,6 +313,8 @@ static void end_zone(struct cluster *cluster)
 
 /* --- planted bugs: the product's functions get a spoiled list, or their result is spoiled --- */
 
+/* PLANTED is true in a run with that deliberate bug, which the checks must find. Otherwise this and
+ * planted_placement only call the product. */
 static uint64_t planted_hash(const struct cluster *cluster, const struct roster *roster)
 {
     if (!PLANTED(&cluster->swarm.config, PLANT_ZONE_NOT_HASHED))

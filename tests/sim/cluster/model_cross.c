@@ -1,6 +1,7 @@
 /* Keeps the model's list of transactions over several partition keys, which are called crosses.
  *
- * The simulated store has one real bucket and a second, modelled one, the neighbour. The
+ * The model is the cluster simulator's record of what the store must hold. The simulated store has
+ * one real bucket (a shard with its own log) and a second, modelled one, the neighbour. The
  * neighbour's keys and event ids are constructed so that an oracle can read the key's number and
  * the transaction's index back from their bytes. */
 #include "tests/sim/cluster/model_cross.h"
@@ -44,6 +45,8 @@ static bool is_before(const struct uuid *a, const struct uuid *b)
     return memcmp(a->bytes, b->bytes, sizeof a->bytes) < 0;
 }
 
+/* Returns the last key that the transaction writes. As in the product, its append is the commit
+ * record of the two-phase commit. */
 struct cross_key *cross_commit_key(struct cross *cross)
 {
     struct cross_key *last = NULL;
@@ -54,12 +57,16 @@ struct cross_key *cross_commit_key(struct cross *cross)
     return last;
 }
 
+/* Byte 1 is the key's number. uuid_hash ends with the top two bits of byte 10, so these choose the
+ * bucket. Byte 8 has the UUID's variant. */
 struct uuid neighbour_key(uint32_t bucket, uint32_t number)
 {
     return (struct uuid){
         .bytes = {[1] = (uint8_t)number, [8] = 0x80, [10] = (uint8_t)(bucket << 6)}};
 }
 
+/* The id keeps its key's number and hash, and has the transaction's index in its last four
+ * bytes. */
 struct uuid neighbour_event_id(const struct uuid *key, uint32_t cross)
 {
     struct uuid id = *key;

@@ -6,7 +6,12 @@
  * An "ask" is one requested deletion, and a rule is a retention policy. Deletions are events in
  * each partition's stream $deletions; the model adopts those that a leader writes by itself. An
  * event is doubtful if a history that was lost may have deleted it. A mark is a unique pattern in
- * an event's content, which an oracle can find on disks. */
+ * an event's content, which an oracle can find on disks.
+ *
+ * A `tx` is one append. It `deletes` if it is such an event of `$deletions`, and its `deleted` then
+ * counts the events that went, or is NEVER if that is unknown. The model's streams below
+ * `written_count` are those of users, and the rest are the `$deletions`, which only seeds with
+ * deletions have. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -59,6 +64,7 @@ struct tx_event *model_stream_event(const struct model *model, uint32_t stream, 
     return model_event_at(model, named->partition, model->slots[named->slot].sequences[version]);
 }
 
+/* Returns the stream's first version that isn't trimmed at this watermark. */
 uint64_t model_stream_first(const struct model *model, uint32_t stream, uint64_t watermark)
 {
     uint64_t low = 0;
@@ -83,6 +89,8 @@ const struct retention_rule *model_rule_of(const struct model *model, uint32_t s
     return retention_find(model->rules, span_of(named->name, named->name_len));
 }
 
+/* Makes a transaction of a trim that a leader has written for a retention policy by age, which no
+ * user has sent. */
 void model_adopt(struct model *model, const struct rec_stored_event *event)
 {
     struct buf asks = {0};
@@ -105,6 +113,8 @@ void model_adopt(struct model *model, const struct rec_stored_event *event)
     BUF_PUSH(uint32_t, &model->by_rule, tx->index);
 }
 
+/* Returns the stream's first version after event i, given that it was `first` before. A policy by
+ * count applies, and so do the trims that came with the event. */
 uint64_t model_first_behind(const struct model *model, const struct tx *tx, uint32_t i,
                             uint64_t version, uint64_t first)
 {
@@ -136,6 +146,7 @@ void model_apply_deletions(struct model *model, struct tx *tx, uint32_t i, uint6
         apply_ask(model, tx, &BUF_ITEMS(struct tx_ask, &tx->asks)[k], sequence + 1);
 }
 
+/* Tells whether the deletion may change nothing when its partition has k events. */
 bool model_deletes_nothing(const struct model *model, const struct tx *tx, uint64_t k)
 {
     const struct tx_ask *ask = BUF_ITEMS(struct tx_ask, &tx->asks);
@@ -149,6 +160,8 @@ bool model_deletes_nothing(const struct model *model, const struct tx *tx, uint6
     return first_asked(ask, first, next) == first;
 }
 
+/* Old copies of the disks were put back, so only the partition's first `count` events are certain.
+ * `whole_at` and `emptied_at`, which record what replies have shown, begin anew. */
 void model_rewind_deletions(struct tx *tx, uint64_t count)
 {
     for (uint32_t i = 0; i < tx->count; i++) {

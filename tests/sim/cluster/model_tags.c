@@ -4,7 +4,9 @@
  * An event passes a filter if it matches one of the stream patterns, one of the event types, one of
  * the partition keys and one of the query's items. A kind that the filter doesn't name is no
  * restriction. An item matches if the event has all of its tags and, if it names types, one of
- * those. A condition is checked by scanning the partition from its first event. */
+ * those. A condition is checked by scanning the partition from its first event, and refuses an
+ * append if an event after the condition's position passes its filter. A position is an event's
+ * number in the global order, and `facts` are the fields that a filter looks at. */
 #include "tests/sim/cluster/model_tags.h"
 
 #include <stdlib.h>
@@ -51,6 +53,7 @@ struct event_facts facts_of_sent(const struct model *model, const struct tx *tx,
                                 tx_bytes(tx, event->tags_at, event->tags_len)};
 }
 
+/* Returns what is left of an event whose content was deleted. */
 struct event_facts facts_emptied(struct event_facts facts)
 {
     return (struct event_facts){facts.key, facts.stream, span_str(ERASED_NAME), span_str("")};
@@ -60,7 +63,8 @@ bool facts_pass(struct event_facts facts, const struct filter *filter)
 {
     if (filter == NULL)
         return true;
-    /* No filter here has the pattern `*` alone, so only one with `$` matches `$deletions`. */
+    /* The events of `$deletions`, the stream that records deletions, pass only a filter with a
+     * pattern that matches that name. No filter here has the pattern `*` alone. */
     struct choice patterns = {.is_asked = span_equal(facts.stream, span_str(DELETIONS_STREAM))};
     struct choice names = {0};
     struct choice keys = {0};
@@ -91,6 +95,7 @@ bool facts_have_tag(struct event_facts facts, struct span tag)
     return false;
 }
 
+/* An event that was stored without a position (UNSTAMPED) has a computed one. */
 uint64_t model_position_at(const struct model *model, uint32_t partition, uint64_t sequence)
 {
     const struct slot slot = model->partitions[partition].slots[sequence];
@@ -99,6 +104,9 @@ uint64_t model_position_at(const struct model *model, uint32_t partition, uint64
     return first == UNSTAMPED ? position_of_old(partition, sequence) : first + slot.event;
 }
 
+/* Finds the first of the partition's first k events that refuses `tx`, or NEVER. Deleted events
+ * don't. A `doubtful` event, which a lost history may have deleted, is a possible conflict but no
+ * certain one. */
 struct conflict model_find_conflict(const struct model *model, const struct tx *tx, uint64_t k)
 {
     struct conflict conflict = {NEVER, NEVER};
@@ -118,6 +126,7 @@ struct conflict model_find_conflict(const struct model *model, const struct tx *
     return conflict;
 }
 
+/* Prints a tag that only this event has, by which an oracle searches the disks for erased tags. */
 void model_print_tag_mark(const struct tx *tx, uint32_t i, struct buf *out)
 {
     buf_printf(out, MARK_HEAD "%0*lx", MARK_DIGITS, model_mark_of(tx, i));

@@ -1,6 +1,7 @@
 /* Measures the latency of live delivery in the simulator of large clusters. One client follows all
- * new events in the global order, directly at its node's netd/order, and adds the time from each
- * append to its delivery to the samples. A reader that fails or ends fails the run. */
+ * new events in the global order, directly at its node's netd/order, the code that merges the logs
+ * of all shards, and adds the time from each append to its delivery to the samples. A reader that
+ * fails or ends fails the run. */
 #include <stdlib.h>
 
 #include "netd/order/reader.h"
@@ -13,6 +14,8 @@ struct sc_reader {
 
 static void take_events(void *ctx);
 
+/* A position in the global order is about the wall clock in nanoseconds, so the range begins
+ * now. */
 struct sc_reader *live_reader_begin(struct machine *machine)
 {
     struct process *process = machine->process;

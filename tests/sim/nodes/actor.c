@@ -4,7 +4,8 @@
  * errors ERR, INVALIDARG and READERR, which no fault excuses.
  *
  * Each wait has a number, so that only the first of its wake-ups counts. The payloads of simulated
- * events begin with "stream:token", two numbers that identify the event to the oracle. */
+ * events begin with "stream:token", two numbers that identify the event to the oracle, which
+ * compares all replies. */
 #include "tests/sim/nodes/actor.h"
 
 #include <stdarg.h>
@@ -76,6 +77,7 @@ void actor_sleep(struct actor *actor, uint64_t ns)
         wait_until(actor, until_ns);
 }
 
+/* `seen` has the stream lengths that this connection has read, which a new one needn't reach. */
 void actor_disconnect(struct actor *actor)
 {
     if (actor->socket != NULL)
@@ -121,6 +123,8 @@ void actor_send(struct actor *actor, const char *format, ...)
     socket_flush(actor->socket);
 }
 
+/* Waits for the next reply, and flattens it into `items`. Returns false for an error reply, or if
+ * none comes. `socket->client` is NULL once the node has closed the connection. */
 bool actor_read(struct actor *actor)
 {
     struct world *world = actor->world;
@@ -159,6 +163,7 @@ struct resp_item actor_item(const struct actor *actor)
                                 : (struct resp_item){0};
 }
 
+/* Returns the item after the field `name` in the last reply, which must have one. */
 const struct resp_item *actor_value(const struct actor *actor, const char *name)
 {
     const struct resp_item *items = BUF_ITEMS(struct resp_item, &actor->items);
@@ -187,7 +192,8 @@ static uint64_t take_number(struct span *text)
     return number;
 }
 
-/* An entry is its id, and an array of strings. */
+/* Finds the next event in the flattened reply, from item *at on. An event is its id, followed by an
+ * array of field names and values. In a plain stream, the id begins with the event's version. */
 bool actor_next_entry(const struct actor *actor, size_t *at, struct entry *ret_entry)
 {
     const struct resp_item *items = BUF_ITEMS(struct resp_item, &actor->items);

@@ -1,13 +1,21 @@
-/* Tests ECOMMIT in the simulator of whole nodes. Clients ("clerks") compete to submit the same
- * commands, and send each request again until it is answered. These must hold:
+/* Tests ECOMMIT, which appends events atomically if all its guards hold, in the simulator of whole
+ * nodes. Clients ("clerks") compete to submit the same commands, and send each request again until
+ * it is answered. These must hold:
  * - A transfer between two wallets is committed by at most one request, right after the versions
  *   that it expected. Later requests are told that they repeat it.
- * - A decision on content that was erased since the read is refused. A late copy of an erasure
- *   takes no newer event.
+ * - A commit that rests on content that was erased since the read is refused. A late copy of an
+ *   erasure takes no newer event.
  * - An acknowledgement with the ticket of an earlier delivery is refused, so each task has one
  *   result.
  * - A projection that reads by checkpoints finds both events of a transfer exactly once, or
- *   neither. */
+ *   neither.
+ *
+ * REQUEST is an idempotency key, so the retry of a committed request is answered as committed.
+ * COMMAND names a business command, of which any other request is a `repeat`, whatever its guards
+ * say. EXPECT requires a stream's last version. INTACT requires that nothing in it was erased since
+ * the read that gave the token. ACK acknowledges a consumer group's event, and needs the ticket of
+ * its latest delivery. A guard that fails gives WRONGVER. actor_ask returns false after an error or
+ * a timeout, and roles_wander sometimes moves the client to another node. */
 #include <stdio.h>
 
 #include "tests/sim/nodes/roles.h"
@@ -94,6 +102,7 @@ static void expect_conflict(struct actor *actor, struct buf *clauses, const char
         trace_fail(&actor->world->trace, "c%u commits, though %s", actor->number, why);
 }
 
+/* The reply's versions follow the header of their array, so callers find the first at index 1. */
 static void expect_next(struct actor *actor, const struct word *last, struct resp_item version)
 {
     const uint64_t next = strcmp(last->text, "empty") == 0 ? 0 : strtoull(last->text, NULL, 10) + 1;
@@ -102,6 +111,8 @@ static void expect_next(struct actor *actor, const struct word *last, struct res
                    last->text);
 }
 
+/* Submits transfer `number`. If it is known to be done, the request may have a wrong expected
+ * version or no events (`is_refusal`), and must still be answered as a repeat. */
 static void submit(struct actor *actor, uint64_t number)
 {
     struct world *world = actor->world;
@@ -183,7 +194,8 @@ static struct word await_delivery(struct actor *actor)
 }
 
 /* Has a task delivered twice, and commits with both tickets. After XNACK SILENT the consumer and
- * the count of deliveries are the same again, so only the ticket tells the two apart. */
+ * the count of deliveries are the same again, so only the ticket tells the two apart. Tasks and
+ * results are appended one for one, so their versions must agree. */
 static void handle_twice(struct actor *actor)
 {
     const struct word task = append(actor, "task");
@@ -227,6 +239,8 @@ void commits_submit(struct actor *actor)
     world->writers--;
 }
 
+/* A transfer that is in the store must have a winner, unless a late copy of a refused request may
+ * have committed it. */
 static void audit(struct world *world)
 {
     for (uint64_t i = 0; i < BUF_COUNT(struct transfer, &world->transfers); i++) {
@@ -241,7 +255,9 @@ static void audit(struct world *world)
     }
 }
 
-/* Nothing is restored, so all nodes take each checkpoint. */
+/* Reads the events of all wallets (`$ce-wallet`) by checkpoints, until the writers have ended and a
+ * page is empty. Each row is an array with one payload. No backup is restored here, so no node may
+ * refuse a checkpoint with RESTORED. */
 void commits_project(struct actor *actor)
 {
     struct world *world = actor->world;

@@ -1,7 +1,11 @@
 /* Generates the load with which lasting.c, in the simulator of whole nodes, measures throughput. A
  * crowd is any number of clients that repeat one kind of operation until they are dismissed. Each
  * adds what it completes to world->crowd_work: a count of operations, or the bytes of replies for
- * far loads and pages of `$all`. A stream is "far" from a node that has no replica of it. */
+ * far loads and pages of `$all`. A stream is "far" from a node that has no replica of it.
+ *
+ * Streams are numbered as in oracle.c: the first ORACLE_ORDERS are the orders, which crowds load,
+ * and the last two are hot streams that only crowds write. `$all` is all events in one order.
+ * roles_append and actor_ask wait for the reply, and return false after an error or a timeout. */
 #include <stdio.h>
 
 #include "tests/sim/nodes/roles.h"
@@ -26,6 +30,7 @@ static uint64_t append_much(struct actor *actor)
     return roles_append(actor, probe_stream(prng_next(&actor->prng)), "*", FILLER_BYTES);
 }
 
+/* Counts the fourth reply, that of EXEC. */
 static uint64_t commit_two_keys(struct actor *actor)
 {
     actor_send(actor, "MULTI");
@@ -60,6 +65,8 @@ static uint64_t load_old_events(struct actor *actor)
     return actor_ask(actor, "XRANGE %s %lu + COUNT 5", name_of(actor, stream), from);
 }
 
+/* An id in `$all` begins with a time in milliseconds, so this reads what crowd_fill has
+ * appended. */
 static uint64_t page_all(struct actor *actor)
 {
     const uint64_t from_ms = NODE_EPOCH_MS + actor->world->filled_ns / MS;
@@ -86,7 +93,8 @@ static uint64_t work_in_group(struct actor *actor)
 }
 
 /* Appends a large event and reads it at any node, or fails the run. The read may be refused while
- * other readers fetch the event. */
+ * other readers fetch the event. The event of version N has the id "N-1", so a read after N-0
+ * begins with it. */
 static uint64_t move_large_event(struct actor *actor)
 {
     struct world *world = actor->world;

@@ -1,6 +1,7 @@
 /* Tests scheduled events in the simulator of whole nodes. Each client has streams of its own. It
  * schedules an event in one, replaces the schedule, or cancels it by a plain append or a trim. A
- * schedule is stored as an event `$scheduled`, and when it fires, a copy of type `Due` follows.
+ * schedule is stored as an event `$scheduled`, and when it fires, a copy of type `Due` follows. Any
+ * later append to the stream, or a trim that removes the schedule, ends it.
  *
  * A copy must directly follow its own schedule, so none comes twice or after a cancellation, and it
  * must not come early. In the end no schedule may still wait, and no acknowledged event may be
@@ -18,8 +19,8 @@ struct deadline {
     bool may_be_trimmed;
 };
 
-/* Checks the last reply, which is a whole stream. A token is the earliest time of its schedule.
- * Returns the stream's length. */
+/* Checks the last reply, which is a whole stream. An event's `token` is the number in its payload:
+ * the time in ms before which its schedule must not fire. Returns the stream's length. */
 static uint64_t judge(struct actor *actor, uint64_t number, bool *ret_waits)
 {
     struct entry entry, before = {0};
@@ -62,7 +63,8 @@ static bool schedule(struct actor *actor, uint64_t number)
 }
 
 /* Transactions lock the keys of the stream and of the one before it, while their schedules may be
- * due. */
+ * due. A name in braces gives a stream the partition key of the stream of that name. Each
+ * transaction has four replies. */
 static void lock_keys(struct actor *actor, uint64_t number)
 {
     const uint64_t count = prng_range(&actor->prng, 1, 8);
@@ -82,6 +84,8 @@ static void lock_keys(struct actor *actor, uint64_t number)
     }
 }
 
+/* Of eight choices, three schedule, two cancel by an append, one cancels by a trim, and two wait
+ * for the next event and check the stream. The event of version N has the id "N-1". */
 static void change(struct actor *actor, uint64_t number, struct deadline *deadline)
 {
     const uint64_t choice = deadline->length == 0 ? 0 : prng_below(&actor->prng, 8);
@@ -111,6 +115,8 @@ static void audit(struct actor *actor, uint64_t number, const struct deadline *d
     actor->world->totals.events += length;
 }
 
+/* Runs one client while the faults last (PHASE_WORK), and audits its streams at the end of the run.
+ * roles_wander sometimes moves it to another node. */
 void deadlines_keep(struct actor *actor)
 {
     struct world *world = actor->world;

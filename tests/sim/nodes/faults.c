@@ -1,17 +1,23 @@
 /* Draws and injects the faults of one seed in the simulator of whole nodes. A run begins with a
  * storm: up to 24 short faults at random nodes, with a repair of all links and disks now and then.
- * If the seed splits its buckets, that split must end next. A calm follows, and then any lasting
- * faults or overloads that the seed has drawn (lasting.c), each with another calm.
+ * If the seed splits its buckets (Raft groups, each a process on a node) into more, that split must
+ * end next. A calm follows, and then any lasting faults or overloads that the seed has drawn
+ * (lasting.c), each with another calm.
  *
  * The code relies on the order of enum fault_class, which is that of fault_names. Classes before
  * slow-link occur in storms, those from hung-disk to corrupt can last, and those after split come
- * only with one. */
+ * only with one.
+ *
+ * `world->faults` has the classes that may strike briefly, and `world->lasting` those that get a
+ * long phase. The options `with` and `without` force a class on or off. netd is a node's network
+ * process. PICK draws one of its arguments, and chances are in millionths. */
 #include "tests/sim/nodes/world.h"
 
 /* A calm lasts until the last process of a storm is back, and has caught up. */
 #define CALM_NS     (6 * SECOND)
 #define DOWN_NS_MAX (2 * SECOND)
-/* A cut link often lasts long enough for a detour, so that the next strikes meet one. */
+/* A cut link often lasts long enough for nodes to set up a detour through a third one, so that the
+ * next strikes meet one. */
 #define HALF_ALIVE_NS_MAX (5 * SECOND)
 #define FAST_BYTES_PER_S  125000000U
 /* These count the seeds in a million that have a certain lasting fault, a certain overload, or a
@@ -66,6 +72,9 @@ static void draw_split(struct world *world)
     world->faults[FAULT_SPLIT] = splits && !options->without[FAULT_SPLIT];
 }
 
+/* `is_stormy` makes some attempts to connect time out. A split's steps draw faults of their own
+ * (ambushes), which go on for a while after the storm. A calm split begins only after the
+ * faults. */
 void faults_run(struct world *world)
 {
     world->is_stormy = world->faults[FAULT_CUT_LINK];
@@ -104,6 +113,8 @@ static void storm(struct world *world)
     heal(world);
 }
 
+/* Injects one fault, and returns the time that should pass before the next. Cut links and slow
+ * disks stay until heal. */
 uint64_t faults_strike(struct world *world, enum fault_class fault, uint32_t index)
 {
     struct prng *prng = &world->prng;

@@ -2,12 +2,15 @@
  * split builds new buckets (children, whose replicas are staged) from the old ones (parents). Each
  * child's first replica, the divider, copies its share of the parent's log. Each parent's log has a
  * step, and is fenced against writes while that is odd. Bucket 0 commits each step first, and its
- * last step switches the store to the children.
+ * last step switches the store to the children. A bucket is a Raft group with one log, and
+ * SPLIT_BUCKET is bucket 0. A split follows a numbered plan, and `staged_plan` is that number in a
+ * staged replica, and else 0.
  *
  * `fences->logs` keeps the most that any replica of each log has committed, at the index bucket
  * count + bucket. Against that, a step must never fall or run ahead of bucket 0, and a fenced log
  * must commit no event. At the switch, each parent must be fenced, and each child must have all its
- * events and its highest position. */
+ * events and its highest position (`high`), which is a number in the global order of events. In a
+ * cluster, a fenced replica must offer no reads, and a divider must be a voter of its own log. */
 #include "tests/sim/nodes/fences.h"
 
 #include "bucketd/core/bucket_internal.h"
@@ -21,6 +24,7 @@ static bool on_parent(struct fences *fences, const struct node *replica,
                       const struct known_log *now);
 static void check_switch(const struct fences *fences, const struct node *replica);
 
+/* Returns true if this replica is the first to commit a step of bucket 0. */
 bool fences_on_turn(struct fences *fences, const struct node *replica)
 {
     const struct bucket_config *config = &replica->config;
@@ -57,6 +61,8 @@ static struct known_log describe(const struct bucket *bucket)
     return log;
 }
 
+/* A replica serves reads if it is in sync (FRESH_LEVEL), or has long been without a quorum
+ * (FRESH_STALE). */
 static bool reads_behind_fence(const struct node *replica)
 {
     const struct bucket *bucket = replica->bucket;
@@ -65,7 +71,8 @@ static bool reads_behind_fence(const struct node *replica)
            (freshness == FRESH_LEVEL || freshness == FRESH_STALE);
 }
 
-/* A log's first entry names no disks yet. */
+/* Tells whether the log names this replica's disk as a voter, and not the parent's. A log's first
+ * entry names no disks yet. */
 static bool is_own_voter(const struct node *replica)
 {
     const struct wal *wal = replica->bucket->events.wal;
@@ -116,6 +123,8 @@ static bool on_parent(struct fences *fences, const struct node *replica,
     return is_new;
 }
 
+/* Child 0 must also have the new set of buckets (their generation) as the last entry of the store's
+ * lineage, its list of histories. */
 static void check_switch(const struct fences *fences, const struct node *replica)
 {
     const uint32_t parents = replica->config.bucket_count;

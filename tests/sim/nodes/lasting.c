@@ -8,7 +8,11 @@
  * - The status names a bad disk or link.
  * - A corrupt leader gives clients no read error.
  * - Under overload, 10 or 100 times the clients that saturate the cluster keep 80% of their
- *   rate. */
+ *   rate.
+ *
+ * A bucket is a Raft group, and each node has an item in `replicas` for each, also where it isn't
+ * placed. world_pass lets virtual time pass. A crowd's patience is how long its clients wait for a
+ * reply. Orders are the streams that crowds load, and `$all` is all events in one order. */
 #include <stdio.h>
 
 #include "bucketd/core/stalls.h"
@@ -140,8 +144,10 @@ static void pass_unjudged(struct world *world, uint64_t ns)
     world->judged_since_ns = world->sched.now_ns;
 }
 
-/* Appends go on, so only its reads tell a leader that its groups get nothing. Each bucket finds out
- * by itself, and until then, what only a leader can answer waits. */
+/* Hangs the disk reads of a leader's node. Appends go on, but consumer groups get nothing. Each
+ * bucket must find that out from its own reads, and give up its leadership within MEASURE_NS of the
+ * first that hangs. It waits at least READ_SLOW_MS_MIN for one, and meanwhile the probes are
+ * excused. */
 static void hang_reads(struct world *world)
 {
     char name[sizeof "node 4294967295"];
@@ -171,8 +177,8 @@ static void hang_reads(struct world *world)
     }
 }
 
-/* Lets the link from a leader to a follower lose large frames. The detour must stay, although each
- * new connection works. */
+/* Lets the link from a leader to a follower lose large frames. The detour through a third node must
+ * stay, although each new connection works. */
 static void lower_mtu(struct world *world)
 {
     const uint32_t from = leader_of_first_bucket(world);
@@ -204,7 +210,8 @@ static struct span peek_segment(struct sim_disk *disk, uint64_t segment, char *p
     return sim_disk_peek(disk, path);
 }
 
-/* Only the leader serves groups, and a client that gets READERR fails the run. */
+/* Flips bits in the older segments of a leader, and has new consumer groups read them. Only the
+ * leader serves groups, and a client that gets READERR fails the run. */
 static void corrupt_leader(struct world *world)
 {
     crowd_fill(world, 0);

@@ -1,10 +1,16 @@
-/* Simulates one node ("machine") for the simulators of whole nodes. It runs netd's real core, gives
- * it clocks and random bytes, and schedules its ticks and its turns (event-loop iterations). It
- * also stands in for the supervisor: it starts and kills processes, and acts on netd's requests to
- * raise the data format, store the membership list (roster) or run a bucket ("hold").
+/* Simulates one node ("machine") for the simulators of whole nodes. It runs the real core of netd,
+ * the process that talks to clients and other nodes, gives it clocks and random bytes, and
+ * schedules its ticks and its turns (event-loop iterations). It also stands in for the supervisor:
+ * it starts and kills processes, and acts on netd's requests to raise the data format, store the
+ * membership list (roster) or run a bucket ("hold").
  *
  * struct machine has what survives a restart, and struct process is one incarnation of netd. A
- * process is never freed, so its timers may still fire, and check `has_ended`. */
+ * process is never freed, so its timers may still fire, and check `has_ended`.
+ *
+ * A bucket is a Raft group, whose replicas are processes of their own (replica.c). The data format
+ * is the version of what the node may store, and only rises. A generation identifies one set of
+ * buckets. Staged replicas belong to the new buckets of a split, and a slot numbers the replicas,
+ * the staged ones last. PLANT switches on the run's deliberate bug, if it has one. */
 #include <stdlib.h>
 
 #include "common/config_keys.h"
@@ -108,6 +114,8 @@ void machine_configure(const struct machine *machine, struct config *ret_config)
         world->shape.configure(world, config);
 }
 
+/* Makes the arguments that the supervisor gives a new process. A node with a membership list
+ * (`listed`) has had a log, so an empty directory there means a loss. */
 struct child_args machine_next_args(struct machine *machine, uint32_t index)
 {
     const struct world *world = machine->world;
@@ -287,6 +295,8 @@ void process_wake(struct process *process)
     plan_turn(process, world_latency(process->machine->world));
 }
 
+/* Only the earliest planned turn counts, and on_turn ignores the timers of others. While netd's
+ * router gathers appends into a batch, netd polls. */
 static void plan_turn(struct process *process, uint64_t delay_ns)
 {
     struct sched *sched = &process->machine->world->sched;
@@ -340,7 +350,7 @@ static void raise_format(void *ctx, uint64_t format)
 }
 
 /* The membership list and its data format reach the disk in one write. The processes hear of that
- * later. */
+ * later. A list that spreads replicas evenly (`is_even`) needs a later format. */
 static void store_list(struct machine *machine, struct span records)
 {
     struct world *world = machine->world;

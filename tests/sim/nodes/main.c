@@ -1,7 +1,9 @@
 /* Implements the command line of the simulator of whole nodes, which tests/sim/run starts. It runs
  * a range of seeds, and prints their failures and totals. Each run has a process of its own,
  * because a run frees no memory and may crash. With --plant, a known bug is switched on, and the
- * program succeeds if some seed finds it. */
+ * program succeeds if some seed finds it; with --trace too, the seeds run as usual.
+ * --check-determinism runs each seed twice, and compares the hashes of the traces. --workers
+ * chooses the clients that test schedules, queues and ECOMMIT. */
 #include <getopt.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,6 +17,7 @@
 /* Each planted bug must be found within so many seeds. */
 #define PLANT_SEEDS 100U
 
+/* The names are in the order of enum planted, from PLANT_DOLLAR_TOO_EARLY on. */
 static const char *const plant_names[] = {
     "dollar-too-early",   "first-guard-dropped", "delivery-forgotten", "schedule-early",
     "delay-forgotten",    "schedule-not-loaded", "schedule-twice",     "pending-not-needed",
@@ -93,6 +96,7 @@ static struct command_line parse(int argc, char **argv)
         line.options.has_workers |= key == 'w';
         line.checks_determinism |= key == 'd';
     }
+    /* A planted bug turns on what it needs: a split of the buckets, the workers, or both. */
     const int plant = line.options.plant;
     const bool is_of_split = plant >= PLANT_FENCE_TIMES_OUT;
     line.options.with[FAULT_SPLIT] |= is_of_split;

@@ -5,14 +5,20 @@
  * and each must build on its account's previous balance.
  *
  * The file also tracks outages, in which faults keep a replica from a quorum. Only a long outage
- * permits stale reads. */
+ * permits stale reads.
+ *
+ * A version is an event's number in its stream, from 0. An event's `version` is UINT64_MAX until a
+ * reply has shown it, and a stream's `tokens` has 0 for each version that none has. `acknowledged`
+ * is the stream's length by each node's replies to appends, which later reads at that node must
+ * reach. */
 #include "tests/sim/nodes/oracle.h"
 
 #include <stdio.h>
 
 #include "tests/sim/sched.h"
 
-/* The default of replication.stale_after_ms. */
+/* A replica that has seen no quorum for this long serves reads from what it has. This is the
+ * default of replication.stale_after_ms. */
 #define STALE_AFTER_NS (10 * SECOND)
 /* A fault may strike a bucket that is still electing a leader. */
 #define ELECTION_NS SECOND
@@ -98,6 +104,8 @@ void oracle_refuse(struct oracle *oracle, uint64_t token)
         trace_fail(oracle->trace, "event %lu is refused, but was read", token);
 }
 
+/* Needs all events to be seen, and returns the number of transfers. An event's `balance` is what
+ * its sender has computed, and `other` is the token of its transfer's second event. */
 uint64_t oracle_check_bank(struct oracle *oracle)
 {
     uint64_t events = 0;

@@ -3,7 +3,13 @@
  * belongs to two groups, whose consumers fail some jobs with a delay, and sometimes crash.
  *
  * Each group must get each acknowledged job, and none before its delay has ended. In the end, a
- * trim must empty every queue. */
+ * trim must empty every queue.
+ *
+ * XNACK FAIL gives a job back, to be delivered again after its DELAY or the group's BACKOFF.
+ * XCFGSET sets a stream's retention policy. `$ce-queue` is the category, all streams queue-N
+ * together, and its group delivers a stream's next job only after the one before. A job's token is
+ * the second number in its payload. actor_ask returns false after an error or a timeout, and
+ * PHASE_WORK lasts as long as the faults. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -132,6 +138,7 @@ static bool work(struct actor *actor, enum group group, const char *key, const s
                : actor_ask(actor, "XACK %s work %s", key, job->id);
 }
 
+/* A delay binds only the reads that were sent after XNACK had its reply. */
 static void take_deliveries(struct actor *actor, enum group group, uint64_t asked_ns,
                             struct buf *deliveries)
 {

@@ -1,11 +1,16 @@
 /* Runs a bucket's real core in the simulators of whole nodes, as bucketd/main.c does, and
- * implements netd/routing/links.h between it and netd. Messages wait in buffers, and arrive after a
- * random latency. A process that ends is started again after 5 to 200 ms, if the bucket is still
- * placed on its node.
+ * implements netd/routing/links.h between it and netd. A bucket is a Raft group, each of whose
+ * replicas is a process, and netd is the node's process that talks to clients and other nodes.
+ * Messages wait in buffers, and arrive after a random latency. A process that ends is started again
+ * after 5 to 200 ms, if the bucket is still placed on its node.
  *
  * The relay carries a replica's traffic with other nodes through netd, and the shelf is the read
  * cache that it shares with netd. A staged replica belongs to a new bucket of a split, and serves
- * no clients. netd addresses replicas by slot: first the buckets, then the staged ones. */
+ * no clients. netd addresses replicas by slot: first the buckets, then the staged ones.
+ *
+ * A turn is one iteration of a process's event loop, and node_begin and node_end enclose one.
+ * `replica->link` numbers its link to netd, and is 0 while there is none. `had_log` means that an
+ * empty directory would be a loss. `shape` has the hooks in which the simulators differ. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -75,6 +80,8 @@ static bool may_reach_quorum(const struct replica *replica)
     return replica->machine->process != NULL && 2 * healthy > world->shape.factor;
 }
 
+/* Checks the invariants of a split, and tells the oracle if this replica can't reach a quorum,
+ * which may excuse stale reads. */
 void replica_judge_turn(struct replica *replica)
 {
     struct world *world = world_of(replica);
@@ -173,7 +180,8 @@ static void on_peer_frame(void *ctx, uint32_t to, struct span frame)
     send_by(replica, relay_peer(&replica->relay, to), frame);
 }
 
-/* Handles the end of a bucket's process. What it has sent to netd still arrives. */
+/* Handles the end of a bucket's process. What it has sent to netd still arrives. A process that was
+ * `released` has deleted its replica, and isn't started again. */
 static void on_end(void *ctx, enum node_end end)
 {
     struct replica *replica = ctx;
@@ -295,6 +303,7 @@ void replica_start(struct replica *replica)
         settings_stage(&machine->staging.state.plan, &process->config);
     else
         process->config.shelf = &replica->shelf;
+    /* Tiny limits make the code that handles them run often. */
     process->config.timers_per_turn = 1;
     process->config.idle_settings_max = 1;
     PLANT(&process->config, machine->world->options.plant);
@@ -311,6 +320,7 @@ void replica_start(struct replica *replica)
         introduce(replica);
 }
 
+/* The bucket's leader has asked this node to run a replica. */
 void replica_hold(struct replica *replica)
 {
     const struct process *process = replica->machine->process;
@@ -322,6 +332,7 @@ void replica_hold(struct replica *replica)
     replica_start(replica);
 }
 
+/* A new netd runs, or the last one has ended. */
 void replica_on_netd(struct replica *replica)
 {
     struct process *process = replica->machine->process;
@@ -362,6 +373,7 @@ static void introduce(struct replica *replica)
     node_end(&replica->process);
 }
 
+/* The node's data format, the version of what it may store, has risen. */
 void replica_on_format(struct replica *replica)
 {
     struct config config;
@@ -436,6 +448,8 @@ struct buf *links_outbox(struct links *links, uint32_t bucket, bool urgent)
     return urgent ? &links->urgent[bucket] : &links->other[bucket];
 }
 
+/* The urgent messages from offset `before` on may wait until others leave too, if all earlier ones
+ * may. */
 void links_may_wait(struct links *links, uint32_t bucket, size_t before)
 {
     if (links->process->machine->world->shape.ticks_wait && links->patient_bytes[bucket] == before)

@@ -9,7 +9,14 @@
  * - probe must make progress within PROGRESS_NS whenever `judged_since_ns` is set.
  * - follow_stream and follow_all must get each event once and in order.
  * - consume works in a consumer group, which must deliver each stream in order.
- * - audit reads all streams in the end, and must find every event that anybody has seen. */
+ * - audit reads all streams in the end, and must find every event that anybody has seen.
+ *
+ * Streams are numbered: the orders, then the accounts, then those of the probes. The event of
+ * version N has the id "N-1", and XADD with that id stores it only as version N, or else replies
+ * WRONGVER. `$all` is all events in one order, and a bucket is a shard with its own Raft group.
+ * actor_ask returns false after an error or a timeout. oracle_see fails the run if an event
+ * contradicts an earlier reply. PHASE_WORK lasts as long as the faults, and lasting.c sets
+ * `judged_since_ns` and the `queued_` masks of nodes whose probes may wait. */
 #include "tests/sim/nodes/roles.h"
 
 #include <stdio.h>
@@ -63,7 +70,9 @@ uint32_t roles_bucket_of(const struct world *world, uint32_t stream)
     return bucket_of(partition_of_stream(world, stream), world->bucket_count);
 }
 
-/* The length that a read which is sent now must see (docs/guides/connecting.md). */
+/* Returns the length that a read which is sent now must see (docs/guides/connecting.md). A
+ * linearizable read, or one of a single node, must see all that anybody has seen. Otherwise it must
+ * see what its connection has seen, and what its node has acknowledged. */
 static uint64_t due_length(const struct actor *actor, uint32_t stream)
 {
     const struct world *world = actor->world;
@@ -88,6 +97,7 @@ static void take_entries(struct actor *actor, uint32_t stream, uint64_t *next)
     }
 }
 
+/* A replica that has long been without a quorum may serve older data. */
 static void expect_fresh(struct actor *actor, uint32_t stream, uint64_t length, uint64_t due)
 {
     const struct world *world = actor->world;
@@ -194,6 +204,7 @@ static bool transfer(struct actor *actor, const uint32_t accounts[static 2])
                    accounts[i], tokens[i]);
     }
     actor_send(actor, "EXEC");
+    /* The last of these replies is EXEC's: null, or an array of the two ids. */
     for (size_t replies = 0; replies < 4; replies++) {
         if (!actor_read(actor))
             return false;
@@ -361,7 +372,9 @@ static void take_deliveries(struct actor *actor, uint64_t asked_ns, struct buf *
     }
 }
 
-/* A consumer of one group on `$all`. Now and then it crashes before it has handled its events. */
+/* A consumer of one group on `$all`. Now and then it crashes before it has handled its events.
+ * After a crash or an error it takes a new name (`life`), so its events come again only when their
+ * lease ends. */
 static void consume(struct actor *actor)
 {
     struct world *world = actor->world;

@@ -1,7 +1,8 @@
 /* Tests erasure during a split, which copies the buckets (parents) into new ones (children), in the
  * simulator of whole nodes. A client appends random secrets, and erases each with EERASE, whose
- * receipt is a log index. Once EERASED reports that index, no disk may have the content: no
- * replica, no staged child and no replaced parent. Each receipt must be confirmed in the end. */
+ * receipt is a log index. Once EERASED, which tells how far erasures have left all disks, reports
+ * that index as its `entry`, no disk may have the content: no replica, no child that is still being
+ * built (staged) and no replaced parent. Each receipt must be confirmed in the end. */
 #include <stdio.h>
 
 #include "common/partition_map.h"
@@ -40,6 +41,7 @@ static void search_replica(struct replica *replicas, uint32_t count, uint32_t pa
                           &(struct search){content, process->name, process->trace});
 }
 
+/* Returns false while the erasure isn't confirmed. A secret without a receipt is skipped. */
 static bool is_gone(struct actor *actor, uint64_t number, const struct secret *secret)
 {
     struct world *world = actor->world;
@@ -60,7 +62,9 @@ static bool is_gone(struct actor *actor, uint64_t number, const struct secret *s
     return true;
 }
 
-/* A secret is erased a round after its append, so that a split can come between the two. */
+/* A secret is erased a round after its append, so that a split can come between the two. The id 0-1
+ * stores an event only as version 0, so WRONGVER means that an earlier try was stored. THROUGH 0
+ * erases that version. */
 static void tell_and_erase(struct actor *actor, struct buf *list)
 {
     const uint64_t number = BUF_COUNT(struct secret, list);

@@ -1,7 +1,11 @@
-/* Simulates the sockets between clients and a netd, by implementing netd/clients/io.h on two
- * buffers for each connection. netd is polled after a random latency whenever a socket is ready for
- * something that netd watches. Now and then a read or a write moves only some of its bytes, as on a
- * real socket. Sockets are never freed, so a timer that fires late is harmless. */
+/* Simulates the sockets between clients and a netd, the process that serves them, by implementing
+ * netd/clients/io.h on two buffers for each connection. netd is polled after a random latency
+ * whenever a socket is ready for something that netd watches. Now and then a read or a write moves
+ * only some of its bytes, as on a real socket. Sockets are never freed, so a timer that fires late
+ * is harmless.
+ *
+ * `socket->client` is netd's side of a connection, and NULL once netd has closed it or ended.
+ * `is_closed` means that the simulated client has closed its side. `on_news` wakes that client. */
 #include "tests/sim/nodes/socket.h"
 
 #include <errno.h>
@@ -10,6 +14,7 @@
 
 #include "netd/clients/login.h"
 
+/* The chance of a partial read or write, in millionths. */
 #define PART_CHANCE 50000U
 
 static void on_poll(void *ctx, uint64_t unused);

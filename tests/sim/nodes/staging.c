@@ -1,12 +1,18 @@
 /* Simulates the supervisor's part in a split, which replaces the buckets (parents) with more of
- * them (children). The supervisor stores the plan that netd offers, runs its children as staged
- * replicas, swaps them in at the switch, and removes what is left over. The decisions are the real
- * ones (supervisor/node/split_rules.h), and this file stands for the shell that acts on them. A
- * generation identifies one set of buckets.
+ * them (children). A bucket is a shard with its own log, the supervisor starts a node's processes,
+ * and netd is the one that talks to other nodes. The supervisor stores the plan that netd offers,
+ * runs its children as staged replicas, which serve no clients yet, swaps them in at the switch,
+ * and removes what is left over. The decisions are the real ones (supervisor/node/split_rules.h),
+ * and this file stands for the shell that acts on them. A generation identifies one set of buckets.
  *
- * A write of meta.json is atomic, so a machine has only the durable state. Each chore waits for the
- * supervisor's next turn, which a fault may put off for seconds. So nodes store a plan, delete
- * their leftovers and swap at different times, while their netd and their buckets go on. */
+ * A write of meta.json, the supervisor's file of state, is atomic, so a machine has only the
+ * durable state. Each chore waits for the supervisor's next turn, which a fault may put off for
+ * seconds. So nodes store a plan, delete their leftovers and swap at different times, while their
+ * netd and their buckets go on.
+ *
+ * "Next" is the directory of the staged children, and "previous" that of the replaced parents. Both
+ * are leftovers when they are no longer needed. splits_on_plan and splits_on_moment may inject a
+ * fault. */
 #include "common/data_format.h"
 #include "common/generation.h"
 #include "tests/sim/nodes/world.h"
@@ -31,6 +37,7 @@ void staging_init(struct machine *machine)
         sched_after(&machine->world->sched, TURN_NS_MAX, on_turn, machine, 0);
 }
 
+/* A newer offer replaces the one that waits, unless that one switches. */
 void staging_on_plan(struct machine *machine, const struct msg_split_plan *plan)
 {
     struct staging *staging = &machine->staging;
@@ -106,7 +113,10 @@ static void keep_plan(struct machine *machine, const struct msg_split_plan *plan
     ASSERT(split_plan_read(buf_span(&packed), &staging->state.plan));
 }
 
-/* A start completes an interrupted swap before any process runs, so the swap is atomic here. */
+/* A start completes an interrupted swap before any process runs, so the swap is atomic here. A plan
+ * with the number 0 is known only from another node's greeting, so the stored plan of that
+ * generation takes its place. A node that has staged no children of that generation gets empty
+ * ones. */
 static void swap(struct machine *machine, const struct msg_split_plan *plan)
 {
     struct world *world = machine->world;
@@ -215,6 +225,7 @@ static bool do_buckets_serve(const struct machine *machine)
     return led == machine->bucket_count;
 }
 
+/* Tells netd what is stored, if that has changed. */
 static void tell_netd(struct machine *machine)
 {
     struct staging *staging = &machine->staging;

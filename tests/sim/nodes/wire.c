@@ -1,7 +1,13 @@
 /* Implements netd/peers/wire.h, the connections between nodes, on the simulator's paths. As with
  * TCP, frames arrive in order or not at all, take the time of their bytes, and wait while either
  * direction is cut. A frame that is stuck for USER_TIMEOUT_NS ends its connection. As with TLS,
- * each side knows who the other one is. Nobody joins, and nobody is found by multicast DNS. */
+ * each side knows who the other one is. No new node joins the cluster, and none is found by
+ * multicast DNS.
+ *
+ * A `peer_wire` belongs to one incarnation of netd, a node's network process, and dials one
+ * connection to each other node. A path is one direction between two nodes, with a bandwidth and
+ * its injected faults. One with a small MTU passes no frame above SMALL_MTU. Nothing but frames is
+ * freed, so late timers are harmless. */
 #include "netd/peers/wire.h"
 
 #include <stdio.h>
@@ -170,6 +176,8 @@ uint8_t *peer_wire_room(struct peer_wire *wire, uint32_t node, size_t len)
     return buf_reserve(&wire->room, len);
 }
 
+/* The connection is full after a frame that is sent `later`, too, until its next frame has
+ * arrived. */
 void peer_wire_send(struct peer_wire *wire, uint32_t node, size_t len, bool later)
 {
     struct world *world = world_of(wire);
@@ -246,7 +254,7 @@ void wire_on_end(struct peer_wire *wire)
     }
 }
 
-/* One side has closed it, and the other one hears of that, unless nothing passes. */
+/* One side has closed the connection, and the other one hears of that, unless nothing passes. */
 static void on_notice(void *ctx, uint64_t unused)
 {
     (void)unused;
@@ -256,6 +264,7 @@ static void on_notice(void *ctx, uint64_t unused)
     disconnect(ctx);
 }
 
+/* Ends the connection for its sender. */
 static void disconnect(struct peer_source *connection)
 {
     struct peer_wire *from = connection->from;
@@ -266,6 +275,7 @@ static void disconnect(struct peer_source *connection)
     process_wake(from->process);
 }
 
+/* Ends the connection for its receiver. The sender hears of that later. */
 static void lose(struct peer_source *connection)
 {
     struct peer_wire *to = connection->to;

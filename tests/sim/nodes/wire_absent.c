@@ -1,6 +1,6 @@
 /* Stubs the parts of netd/peers/wire.h and netd/discovery/mdns.h that have nothing to do in the
- * simulators of whole nodes, so that netd's core links. There, addresses never change, all nodes
- * speak TLS, and no connection is unauthenticated. */
+ * simulators of whole nodes, so that the core of netd, a node's network process, links. There,
+ * addresses never change, all nodes speak TLS, and no connection is unauthenticated. */
 #include "common/assert.h"
 #include "netd/discovery/mdns.h"
 #include "netd/peers/wire.h"

@@ -1,14 +1,19 @@
 /* Runs one seed of the simulator of whole nodes, in virtual time. It draws a cluster, starts the
  * clients, and lets them work through the seed's faults. Then the writers must end, an audit reads
  * the whole store, the readers must reach its end, and every node's status must become free of
- * problems. The first violation is kept in world->trace, and stops the simulation. */
+ * problems. The first violation is kept in world->trace, and stops the simulation.
+ *
+ * A bucket is a shard with its own Raft group, and `factor` is its number of replicas. The clients
+ * (roles.c) judge their own replies. `actors` counts those that haven't ended, and `writers` the
+ * writers among them. PICK draws one of its arguments, and chances are in millionths. */
 #include "tests/sim/nodes/world.h"
 
 /* An append whose client has given up is stored by then, or never. */
 #define SETTLE_NS (15 * SECOND)
 /* Consumers must get an event within this time, which is longer than a lease. */
 #define DELIVERY_NS (5 * SECOND)
-/* A link that has failed again and again is left alone for 32 s. */
+/* The status must be healthy within this time. A node waits up to 32 s before it uses a link again
+ * that has failed repeatedly. */
 #define HEALTH_NS (40 * SECOND)
 #define END_NS    (120 * SECOND)
 
@@ -59,6 +64,8 @@ void world_pass(struct world *world, uint64_t ns)
     sched->now_ns = until_ns;
 }
 
+/* Fails if the consumer group has unhandled events, and its consumers have got none for DELIVERY_NS
+ * and get none for another. Runs with `has_workers` have other clients, and no such group. */
 void world_expect_deliveries(struct world *world)
 {
     if (world->options.has_workers || world->sched.now_ns <= world->delivered_ns + DELIVERY_NS ||

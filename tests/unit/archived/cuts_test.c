@@ -1,10 +1,19 @@
-/* Tests how archived takes a consistent *cut* of the log, action by action and in virtual time.
+/* Tests how archived, the process that copies the logs to object storage, takes a consistent *cut*:
+ * a position in the global order of events at which a restore can end. A bucket is a Raft group
+ * with one log. The tests go action by action, in virtual time.
  *
  * A *round* asks the supervisor for each led bucket's *point* (its term and committed index), then
- * asks netd for a position in the global order, and then reads the points again. The position
- * counts only if the same leader was confirmed after it was told. The result is posted as *news*
- * for the bucket's shipper, which uploads the entries. Rounds run at least every 5 s, and take a
- * cut every INTERVAL_MS. The test plays the supervisor and netd of a node with two buckets. */
+ * asks netd, the process that serves clients, for the store's position, and then reads the points
+ * again. The position counts only if the same leader was confirmed after it was told. The result is
+ * posted as *news* for the bucket's shipper, which uploads the entries. Rounds run at least every 5
+ * s, and take a cut every INTERVAL_MS. The test plays the supervisor and netd of a node with two
+ * buckets.
+ *
+ * A leader is confirmed as of the time by which it knows all that was committed. A point with idx 0
+ * means that it has none yet, and it is asked again after POLL_MS. Until a cut has succeeded in the
+ * first 10 s, rounds are 200 ms apart. After a wake-up, or while a stop waits, they are 50 ms
+ * apart. Second points are first asked for 1 ms after the position, so 4999 completes a round's 5
+ * s. */
 #include "archived/core/rounds.h"
 #include "tests/unit/run.h"
 
@@ -92,6 +101,8 @@ static void finish_cut(struct bench *bench, uint64_t position)
     AWAIT(ROUND_ASK_SECOND_POINTS, 1);
 }
 
+/* Reads the bucket's mailbox, and asserts what it has: nothing, news, or MAIL_RELEASE for a bucket
+ * that the node no longer leads. */
 static struct bucket_news read_news(struct bench *bench, uint32_t bucket, enum dispatch_mail mail)
 {
     struct bucket_news news = {0};
@@ -100,12 +111,15 @@ static struct bucket_news read_news(struct bench *bench, uint32_t bucket, enum d
     return news;
 }
 
+/* Lets bucket 0's shipper report that the archive has this entry and this cut. */
 static void report_shipped(struct bench *bench, uint64_t idx, uint64_t position)
 {
     bench->dispatch.buckets[0].report.bucket =
         (struct rec_shipped_bucket){.idx = idx, .position = position};
 }
 
+/* The confirmation lags by about 300 ms, so the round waits until it has passed the position's
+ * time. */
 START_TEST(the_second_point_is_confirmed_after_the_position)
 {
     struct bench *bench = begin();
@@ -128,6 +142,8 @@ START_TEST(the_second_point_is_confirmed_after_the_position)
 }
 END_TEST
 
+/* A round waits two election timeouts and 200 ms for the confirmation. The last two requests come 1
+ * ms before that limit, and at it. */
 START_TEST(a_cut_has_no_position_if_its_leader_stays_unsure)
 {
     struct bench *bench = begin();
@@ -144,6 +160,7 @@ START_TEST(a_cut_has_no_position_if_its_leader_stays_unsure)
 }
 END_TEST
 
+/* A leader without a cut in its term gets one 1000 ms after the last try, and not after 999. */
 START_TEST(a_cut_across_two_terms_has_no_position_and_is_soon_repeated)
 {
     struct bench *bench = begin();
@@ -281,6 +298,9 @@ START_TEST(nothing_is_shipped_without_the_key)
 }
 END_TEST
 
+/* A stop's first round only looks at the cluster, and its second takes the cut. Positions are
+ * turned off here, so it waits just for the entries up to its first point, 50. ARCHIVE_BLOCKED
+ * means that the archive has another history, and then nothing is uploaded. */
 START_TEST(a_stop_without_positions_ships_the_entries_unless_the_archive_has_diverged)
 {
     struct bench *bench = begin();

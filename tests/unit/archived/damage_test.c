@@ -1,11 +1,19 @@
 /* Tests how the archive's planner finds missing and corrupt objects, and uploads their entries
- * again. Listings reveal gaps and objects in cold storage. The scrub reads objects back: a *pass*
- * reads all of them within a budget, and a *probe* reads a recent one each minute.
+ * again. The archive is a copy of a log in object storage, and the planner proposes its requests.
+ * Listings reveal gaps and objects in cold storage. The scrub reads objects back: a *pass* reads
+ * all of them within a budget, and a *probe* reads a recent one each minute.
  *
  * The plan starts with an empty archive and a log of 100 entries. add(a, b) adds an object with the
  * entries in (a, b]; objects are numbered from 1. BEGIN asserts the planner's next step, urgent or
  * upkeep, and starts it: "write 5-9" uploads entries, "fetch #2" reads an object, and "wait 500" is
- * in ms. EXPECT only asserts it. An object's `position` names the consistent cut that it ends. */
+ * in ms. EXPECT only asserts it. An object's `position` names the consistent cut that it ends,
+ * where a restore can stop, and its `level` counts its merges.
+ *
+ * "idle" means no step until new facts come. early_listing begins a listing before its time, `list`
+ * answers one with the known objects, and list_without omits one. status().idx is the entry up to
+ * which the archive is complete, and plan.finding is the latest damage. An object is covered if
+ * later uploads have all its entries. ERR_IO is a refusal by the storage, and ERR_AGAIN a passing
+ * error. */
 #include "tests/unit/archived/planner.h"
 
 static void add_three(void)
@@ -22,13 +30,16 @@ static void fetch(struct step step, enum damage found, uint64_t bytes)
 }
 
 /* Turns the scrub on, with passes at least 100 s apart, and answers its first listing. An eighth of
- * this bucket's budget is a byte per millisecond. */
+ * this bucket's budget (16,000 bytes a second for two buckets) is a byte per millisecond. The probe
+ * has one eighth, and the pass six, with at least 5 s between its reads. */
 static void begin_pass(void)
 {
     plan.config.scrub = (struct scrub_config){INTERVAL_MS, 100000, 16000, 2};
     list(BEGIN(UPKEEP, "list"));
 }
 
+/* A listing in pages may miss objects that are being merged. A loss at the end is left to the next
+ * cut. */
 START_TEST(a_loss_counts_when_a_second_listing_shows_it)
 {
     const bool is_at_end = _i == 1;
@@ -92,6 +103,9 @@ START_TEST(a_listing_clears_only_the_damage_of_an_object_that_has_left_cold_stor
 }
 END_TEST
 
+/* The probe's 90,000 bytes pause it for 90 s, and the pass's 42,000 pause that for 7 s. The other
+ * waits are the rest of those 90 s, and of the 100 s between passes. A pass skips cold objects,
+ * foreign ones (of another log), and those that the probe has read. */
 START_TEST(a_pass_reads_each_object_once_within_its_budget)
 {
     add_three();
@@ -162,6 +176,7 @@ START_TEST(a_damaged_object_is_replaced_and_then_deleted)
 }
 END_TEST
 
+/* "write 5-5" uploads an empty object, which takes over the cut. */
 START_TEST(a_covered_object_is_missed_only_for_its_cut)
 {
     const bool has_cut = _i == 1;
@@ -176,6 +191,7 @@ START_TEST(a_covered_object_is_missed_only_for_its_cut)
 }
 END_TEST
 
+/* A former leader's requests may take effect until in_flight_until_ms. */
 START_TEST(an_object_that_a_former_leader_may_have_merged_is_not_missed)
 {
     add(0, 5)->name.position = 80;
@@ -202,6 +218,7 @@ START_TEST(an_object_that_is_deleted_while_it_is_read_is_not_missed)
 }
 END_TEST
 
+/* Fails the step, and lets the longest backoff pass. */
 static void refuse(struct step step, enum err err)
 {
     end(step, err);

@@ -1,7 +1,7 @@
-/* Tests that a directory, as the archive's storage, keeps acknowledged puts and removals through a
- * power cut, and that its listings are safe. This program replaces fsync and fdatasync, and notes
- * what they make durable: a file's length, or a folder's names. A power cut may keep any other
- * change, or lose it. */
+/* Tests that a directory, as the storage of the archive (a copy of the logs in immutable objects),
+ * keeps acknowledged puts and removals through a power cut, and that its listings are safe. This
+ * program replaces fsync and fdatasync, and notes what they make durable: a file's length, or a
+ * folder's names. A power cut may keep any other change, or lose it. */
 #include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
@@ -139,7 +139,9 @@ START_TEST(what_is_acknowledged_outlasts_a_power_cut)
 }
 END_TEST
 
-/* A *part* is the temporary file of a put that is under way. Each `access` stands for a process. */
+/* A *part* is the temporary file of a put that is under way. Each `access` stands for a process. A
+ * lister that `writes` removes another process's part as a leftover, so that this put must be
+ * repeated (ERR_AGAIN). */
 START_TEST(a_listing_removes_the_parts_of_other_processes_only)
 {
     struct access other = {.config = &config};
@@ -159,7 +161,9 @@ START_TEST(a_listing_removes_the_parts_of_other_processes_only)
 }
 END_TEST
 
-/* A restore that missed the newest object would end early, and not know it. */
+/* A restore that missed the newest object would end early, and not know it. A dangling link counts
+ * as a file that has just been removed. A link to itself can't be examined, and must fail the
+ * listing. */
 START_TEST(a_listing_fails_rather_than_omit_an_object)
 {
     struct storage *storage = open_empty();

@@ -1,10 +1,17 @@
-/* Tests the order in which archived's workers take the buckets, and the mail that they find.
+/* Tests the order in which the workers of archived, which copies logs to object storage, take the
+ * buckets (one log each), and the mail that they find.
  *
  * Each bucket has a mailbox for *news*: the leader's term and committed index, the store's
- * generation, and perhaps a consistent cut to upload. A worker takes a task, which is one step of
- * one bucket, and is either urgent (uploading entries) or upkeep. Each class has its own workers. A
- * bucket runs one step at a time, unless that step has taken SLOW_MS; it has three slots for steps.
- * News expires after NEWS_MS_MAX, which is also the longest wait of an idle worker. */
+ * generation (its folder in the archive), and perhaps a consistent cut, the entry up to which to
+ * upload. A worker takes a task, which is one step of one bucket, and is either urgent (uploading
+ * entries) or upkeep. Each class has its own workers. A bucket runs one step at a time, unless that
+ * step has taken SLOW_MS; it has three slots for steps. News expires after NEWS_MS_MAX, which is
+ * also the longest wait of an idle worker.
+ *
+ * There are 4 urgent workers and 3 for upkeep. Each class goes round the buckets, and begins after
+ * bucket 0. `take` asserts a task's class and mail. MAIL_RELEASE means that the node no longer
+ * leads. MAIL_PASS means that the worker must take no step, because steps of an ended term or
+ * generation still run. */
 #include "archived/core/dispatch.h"
 
 #include "tests/unit/run.h"
@@ -110,6 +117,7 @@ START_TEST(upkeep_that_hangs_leaves_a_slot_for_new_entries)
 }
 END_TEST
 
+/* The three runs bring a new term, a new generation, and the loss of leadership. */
 START_TEST(a_term_ends_only_when_its_steps_have)
 {
     static const struct bucket_news news[] = {{.generation = 3, .point = {.term = 2, .idx = 50}},
@@ -167,6 +175,8 @@ START_TEST(only_a_leader_with_recent_news_may_upload)
 }
 END_TEST
 
+/* dispatch_finish returns whether the report has changed. A cut's position is its number in the
+ * global order of events. */
 START_TEST(a_report_is_passed_on_when_its_cut_or_its_error_changes)
 {
     struct bench bench = begin();

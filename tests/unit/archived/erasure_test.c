@@ -1,4 +1,6 @@
-/* Tests when the archive's planner confirms that erased content has left the archive.
+/* Tests when the archive's planner confirms that erased content has left the archive, which is a
+ * copy of a log in object storage. An erasure is a log entry that removes the content of earlier
+ * events.
  *
  * tell_erased(n) says that no replica has content any more that the entries up to n erase. The
  * planner then lists the objects, and if all are clean up to n, writes a *marker* object for n. It
@@ -8,7 +10,16 @@
  * The plan starts with an empty archive. add(a, b) adds an object with the entries in (a, b];
  * objects are numbered from 1. BEGIN asserts the next step and starts it, and EXPECT only asserts
  * it. Waits are in ms. Listings are an hour apart, and an unanswered upload may arrive for a
- * minute. */
+ * minute.
+ *
+ * An object is clean up to n if it has nothing that those entries erase: by its `clean_idx`, or
+ * because it begins after them. `list` answers a listing with the known objects, and early_listing
+ * begins one before its time. ARCHIVE_WAIT_CHECK is the default reason, when nothing but the next
+ * check is awaited. VERSIONING and DENIED mean that the storage keeps old versions or won't say,
+ * EXPIRY that one is still there, and STORAGE that keeps_ms, the configured time for which it keeps
+ * deleted objects, hasn't passed. GENERATION means that it has another folder of the store, as from
+ * before a restore, which may have the content. A check or a scan that is blocked repeats after 5
+ * minutes. */
 #include "tests/unit/archived/planner.h"
 
 #define FOLDER "initial/00000/"
@@ -86,6 +97,7 @@ START_TEST(a_marker_needs_a_listing_that_began_after_the_erasure)
 }
 END_TEST
 
+/* The upload is this leader's own, which got no reply, or one of a former leader. */
 START_TEST(a_marker_waits_for_uploads_that_may_still_arrive)
 {
     begin_proof(40, ARCHIVE_WAIT_NONE);
@@ -128,6 +140,8 @@ START_TEST(only_a_listing_proves_that_erased_content_was_deleted)
 }
 END_TEST
 
+/* An object must be stored more than IN_FLIGHT_MS before the marker's listing. The second one
+ * isn't, so it is clean only up to its start, 5. */
 START_TEST(a_marker_vouches_only_for_objects_that_its_listing_had)
 {
     add(0, 5)->stored_ms = now_ms - IN_FLIGHT_MS - 1;
@@ -189,6 +203,8 @@ START_TEST(keeps_ms_is_believed_if_the_storage_lists_no_versions)
 }
 END_TEST
 
+/* A scan pauses 300 ms for each delete marker that it passes. The last wait is the rest of the hour
+ * between listings. */
 START_TEST(a_storage_with_versions_must_show_that_they_have_expired)
 {
     const enum archive_wait kept = _i == 0 ? ARCHIVE_WAIT_VERSIONING : ARCHIVE_WAIT_DENIED;

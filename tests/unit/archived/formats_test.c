@@ -1,7 +1,9 @@
-/* Tests the archive's external formats against fixed examples: the names of objects and
- * generations, S3's signatures and XML replies, credentials files and URLs. It also shows that any
- * changed byte of an object, or a wrong key, bucket or name, keeps the object from opening. A
- * generation is the archive's folder for one history of a store. */
+/* Tests the external formats of the archive, a copy of the logs in object storage, against fixed
+ * examples: the names of objects and generations, S3's signatures and XML replies, credentials
+ * files and URLs. It also shows that any changed byte of an object, or a wrong key, bucket or name,
+ * keeps the object from opening. A generation is the archive's folder for one history of a store,
+ * and a bucket is one of its logs, or in a URL S3's. Parsers of URLs and object_open return an
+ * error text, or NULL on success. */
 #include "archived/object/object.h"
 #include "archived/storage/reply.h"
 #include "archived/storage/sign.h"
@@ -14,6 +16,9 @@ static bool is(struct span text, const char *expected)
     return span_equal(text, span_str(expected));
 }
 
+/* A name's fields, in hex, are: the range of entries (after, last], the log's hash chain at both
+ * ends, the object's number, its count of merges, its cut, its erased index, its size, its key's
+ * id, and two halves of its hash. */
 START_TEST(names_keep_their_form)
 {
     static const char stored[] =
@@ -44,6 +49,8 @@ static bool opens(const struct buf *object, const struct archive_key *key, uint3
     return is_open;
 }
 
+/* Run 0 has no key, and stores plain text. Run 1 is encrypted. The entry is a log record: four
+ * bytes for its CRC, a length, and the content. */
 START_TEST(every_change_of_an_object_is_noticed)
 {
     struct archive_key key = {0};
@@ -88,6 +95,7 @@ START_TEST(a_signature_is_that_of_amazon)
                                           .region = "us-east-1",
                                           .time = 1369353600},
                  &credentials, &headers);
+    /* The headers end with the signature's 64 digits and a NUL. */
     ck_assert_str_eq((char *)headers.ptr + headers.len - 65,
                      "34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7");
     headers.len = 0;
@@ -122,6 +130,7 @@ static void add_item(void *ctx, const struct reply_item *item)
                item->is_cold ? " cold" : "");
 }
 
+/* An object is cold if its storage class can't be read at once. GLACIER_IR can. */
 START_TEST(replies_may_have_any_order_but_no_doctype)
 {
     struct buf items = {0};
@@ -162,6 +171,7 @@ START_TEST(urls_have_only_plain_characters)
 }
 END_TEST
 
+/* A generation's name is its UTC time, and 24 random bits. */
 START_TEST(generations_sort_by_time)
 {
     const uint64_t first = generation_new(1798608457, UINT32_MAX);

@@ -1,8 +1,12 @@
-/* Tests two checks of the archive's health, in virtual time.
+/* Tests two checks of the health of the archive, a copy of the store's logs (buckets) in object
+ * storage, in virtual time. A position is an event's number in the global order, and about its time
+ * in nanoseconds. A cut is a position up to which a bucket is archived.
  *
  * The *recovery point* is the newest moment whose acknowledged events a restore would have. A node
  * computes it from the store's positions over time, and from the position of the latest consistent
- * cut that each bucket's leader reports as archived. The tests have two buckets.
+ * cut that each bucket's leader reports as archived. It is the time of the latest sample of the
+ * store's position (recovery_point_on_position) that all cuts reach. Where no sample fits, the time
+ * in the lowest cut itself counts. The tests have two buckets.
  *
  * The peer check reads back a sample object that another node has uploaded. The archive is *split*
  * if the nodes turn out to use different keys or storages, so that no restore gets all buckets. */
@@ -14,7 +18,8 @@
 #define WALL_MS UINT64_C(1800000000000) /* the wall clock at the monotonic time 0 */
 #define DAY_MS  86400000
 
-/* The report of one bucket's leader. Node i leads bucket i. */
+/* The report of one bucket's leader. Node i leads bucket i. lag_ms is how long its entries have
+ * waited for their upload, and the point stays that far behind. */
 struct leader {
     uint64_t position, lag_ms;
     bool is_away, is_unreadable, is_split;
@@ -71,6 +76,7 @@ static struct recovery_point idle_point(struct leader *ret_leader)
     return point;
 }
 
+/* Only 16 samples are kept, so the point may be some seconds before the cut. */
 START_TEST(the_point_waits_for_the_slowest_bucket)
 {
     struct leader idle;
@@ -100,6 +106,8 @@ START_TEST(the_point_stands_still_without_proof)
 }
 END_TEST
 
+/* A split archive, or a bucket without a cut, can't be restored (RECOVERY_NONE). at_ms is then when
+ * that began. */
 START_TEST(the_point_goes_back_with_the_cut)
 {
     struct leader idle;
@@ -113,6 +121,7 @@ START_TEST(the_point_goes_back_with_the_cut)
 }
 END_TEST
 
+/* A node waits 15 s for a sample that the cuts reach. */
 START_TEST(a_node_that_starts_beside_an_outdated_archive_goes_by_its_cut)
 {
     struct recovery_point point;
@@ -135,6 +144,10 @@ static void offer(struct peer_check *check, uint64_t node, const struct object_n
     buf_release(&checks);
 }
 
+/* Reads are at least 12 intervals apart, and use an eighth of the budget, here a byte per ms. A
+ * corrupt sample shows that the storage is shared. A missing one may have been merged, so it splits
+ * the archive only if no listed object has a higher number and ends no earlier. The result for node
+ * 1 is ignored once node 2 is the peer. */
 START_TEST(only_another_key_or_storage_splits_the_archive)
 {
     struct peer_check check = {
@@ -182,6 +195,8 @@ START_TEST(a_peer_is_reported_as_unreadable_after_three_failures_in_a_row)
 }
 END_TEST
 
+/* A range can't begin after its end, and the sample's bucket, 0, must exist. INT64_MAX means
+ * never. */
 START_TEST(only_a_valid_sample_is_read_and_only_with_a_budget)
 {
     static const struct {

@@ -1,7 +1,11 @@
-/* Tests the archive's folder that records a cluster's members, with a directory as the storage. A
- * writer merges all lists that it finds with its own, stores the result under a higher number, and
- * removes the older objects. So concurrent or deposed writers lose no member. A reader names the
- * objects that it can't read, and uses the others. */
+/* Tests the folder that records a cluster's members in the archive, a backup in object storage,
+ * with a directory as the storage. A writer merges all lists that it finds with its own, stores the
+ * result under a higher number, and removes the older objects. So concurrent or deposed writers
+ * lose no member. A reader names the objects that it can't read, and uses the others.
+ *
+ * A roster is a membership list, and of two entries for a node the higher `version` wins. A
+ * generation is a store's folder in the archive. An object is sealed (authenticated) together with
+ * its own path. An encryption key's `next` is an old key that is still accepted. */
 #include <ftw.h>
 #include <stdio.h>
 
@@ -166,7 +170,7 @@ START_TEST(a_new_key_replaces_the_object)
 }
 END_TEST
 
-/* A record begins with a fixarray, whose byte counts the fields. */
+/* A record begins with a MessagePack fixarray, whose byte counts the fields. */
 START_TEST(fields_of_a_later_version_are_skipped)
 {
     struct buf record = record_of(1, 1, "db1:9190");

@@ -1,10 +1,15 @@
-/* Tests the bytes of the archive's objects, and all that is derived from a key. An object is an
- * envelope, a header, LZ4 blocks of log entries, and an AES-GCM tag. Its name states the range of
- * entries, their size and hash, and the log's hash chain at both ends. A reader must refuse an
- * object that contradicts its name, even if the tag is valid.
+/* Tests the bytes of the archive's objects, which are copies of a log in object storage, and all
+ * that is derived from an encryption key. An object is an envelope, a header, LZ4 blocks of log
+ * entries, and an AES-GCM tag. Its name states the range of entries, their size and hash, and the
+ * log's hash chain at both ends. A reader must refuse an object that contradicts its name, even if
+ * the tag is valid.
  *
  * Existing archives depend on the known answers, which were computed with Python's hmac and
- * cryptography modules. */
+ * cryptography modules.
+ *
+ * A log record is four bytes for its CRC ("CRC " here, and zeros in an object), its length, its
+ * kind, and its term and other fields. Under a key, a name has MACs of the chains
+ * (archive_key_hide_chain). In loop tests with two runs, run 0 has no key and run 1 has one. */
 #include "archived/object/object.h"
 
 #include <stdio.h>
@@ -92,6 +97,7 @@ START_TEST(what_is_derived_from_a_key_never_changes)
 }
 END_TEST
 
+/* Blanks, CRLF, comments, a byte order mark and UTF-16 don't change a key. */
 START_TEST(a_key_outlasts_editors)
 {
     struct archive_key key;
@@ -155,6 +161,7 @@ START_TEST(entries_are_read_as_they_were_written)
 }
 END_TEST
 
+/* The entries have 21 bytes. A size of 1 is too small even for the object's length. */
 START_TEST(the_name_must_describe_the_entries)
 {
     static const char other[] = "it has other entries than its name says";
@@ -182,6 +189,8 @@ START_TEST(the_name_must_describe_the_entries)
 }
 END_TEST
 
+/* Each row overwrites the first block's two lengths. LZ4 expands a byte at most 256 times, so 257
+ * is refused by its size, and 256 only when it is decompressed. */
 START_TEST(a_valid_tag_does_not_excuse_a_wrong_block)
 {
     static const char size[] = "it has a block of the wrong size";

@@ -1,10 +1,15 @@
-/* Tests three rules of the archive's planner, on states that the tests build directly: when it
- * deletes a replaced object, when it lists the storage, and which objects a restore takes.
+/* Tests three rules of the planner that keeps the archive, a copy of a log in object storage, on
+ * states that the tests build directly: when it deletes a replaced object, when it lists the
+ * storage, and which objects a restore takes.
  *
  * An object has the log entries in (after, last], and a higher `number` outranks a lower one. A
  * *cover* is a higher object with the same entries, stored at `covered_ms` here. A covered object
- * whose content differs from the log's, as after a compaction, is kept for undo_ms. The archive has
- * all that was committed by `current_ms`. A *foreign* object belongs to another log's history. */
+ * whose content differs from the log's, as after a compaction, is kept for undo_ms, so that a
+ * restore can undo a deletion of events, and until the archive has all that was committed before
+ * the cover was stored. The archive has all that was committed by `current_ms`. A *foreign* object
+ * belongs to another log's history, and a restore takes an object's entries up to `usable_idx`,
+ * which is 0 if it is damaged. PLAN_JOINED means that the planner has accepted the archive as its
+ * own. */
 #include "archived/core/internal.h"
 #include "tests/unit/run.h"
 
@@ -16,7 +21,8 @@ static const struct {
 } cases[] = {
     {COVERED_MS, COVERED_MS + 1, COVERED_MS + UNDO_MS, .is_deleted = true},
     {COVERED_MS, COVERED_MS + 1, COVERED_MS + UNDO_MS - 1, .is_deleted = false},
-    /* The cover may lack a prepare, and the archive the entry that settles it. */
+    /* The cover may lack the content of a two-phase commit's prepare, while the archive lacks the
+     * later entry that stores that content. */
     {COVERED_MS, COVERED_MS - 1, COVERED_MS + UNDO_MS, .is_deleted = false},
     {-COVERED_MS, 0, COVERED_MS, .is_deleted = false}, /* stored before this machine's start */
     {COVERED_MS, 0, COVERED_MS, .is_same = true, .is_deleted = true},
@@ -43,7 +49,9 @@ START_TEST(other_content_stays_for_undo_ms_and_until_the_archive_has_caught_up)
 }
 END_TEST
 
-/* A slow storage always has some upload under way, so a listing can't wait for all of them. */
+/* A slow storage always has some upload under way, so a listing can't wait for all of them. An
+ * upload with a lower erased_idx may still carry erased content, which the listing must prove
+ * gone. */
 START_TEST(a_listing_waits_only_for_an_upload_that_knows_fewer_erasures)
 {
     const bool is_outdated = _i == 1;
@@ -55,6 +63,8 @@ START_TEST(a_listing_waits_only_for_an_upload_that_knows_fewer_erasures)
 }
 END_TEST
 
+/* Work that fails slowly rests four times as long as it took, but at most list_ms, here an hour,
+ * beside its backoff. */
 START_TEST(work_that_has_hung_for_a_day_resumes_within_a_listing)
 {
     const int64_t day_ms = 86400000;

@@ -1,11 +1,17 @@
-/* The fixture of the tests of the archive's planner. The planner is pure: it proposes steps, such
- * as listing the storage or uploading a range of log entries, and is told their results.
+/* The fixture of the tests of the archive's planner. The archive is a copy of a log in object
+ * storage. The planner is pure: it proposes steps, such as listing the storage or uploading a range
+ * of log entries, and is told their results.
  *
  * begin_step asks for the next step, describes it as a short text, and compares that with the
  * test's expectation. The other functions play the storage and the log, and finish a step with a
  * plausible result. The storage holds just what the plan's own listing has, and the log's hash
  * chain after entry i is 7000 + i. Each test starts with an empty archive and 100 committed
- * entries. */
+ * entries.
+ *
+ * An urgent step uploads entries that the archive lacks, and the others are upkeep. A step runs in
+ * one of PLAN_SLOTS slots. To locate is to read the log's chain at an entry, which tells whether an
+ * object is of this log. A marker is an object which records that erased content is gone.
+ * PLAN_JOINED means that the planner has accepted the archive as its own. */
 #include "tests/unit/archived/planner.h"
 
 #include <inttypes.h>
@@ -121,12 +127,14 @@ void damage(struct listed *listed, enum damage kind)
     listed->usable_idx = 0;
 }
 
+/* Configures two old encryption keys that the planner may still read. */
 void allow_old_key(void)
 {
     static const uint64_t ids[] = {3, OLD_KEY};
     plan.config.old_key_ids = span_of(ids, sizeof ids);
 }
 
+/* Tells the planner that no replica has content any more that the entries up to idx erase. */
 void tell_erased(uint64_t idx)
 {
     struct log_facts facts = plan.log;
@@ -194,6 +202,7 @@ void list(struct step step)
     list_without(step, 0);
 }
 
+/* Begins a listing before its time. */
 struct step early_listing(void)
 {
     plan.list_at_ms = now_ms;

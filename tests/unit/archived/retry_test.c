@@ -1,6 +1,7 @@
-/* Tests how long a command repeats a failed request to the archive's storage, in virtual time.
- * Until some request has succeeded, the settings may be wrong, so it gives up within seconds, or
- * after two timeouts. Afterwards it retries for ten minutes. A pause of 0 means giving up. */
+/* Tests how long a command repeats a failed request to the object storage that holds the archive,
+ * in virtual time. Until some request has succeeded, the settings may be wrong, so it gives up
+ * within seconds, or after two timeouts. Afterwards it retries for ten minutes. Pauses double from
+ * 100 ms to 5 s, and `random` takes up to half off each. A pause of 0 means giving up. */
 #include "archived/storage/retry.h"
 #include "tests/unit/run.h"
 
@@ -18,6 +19,7 @@ static uint64_t fail_until_given_up(bool has_succeeded, uint32_t random, uint64_
     return now_ms;
 }
 
+/* Six tries have five pauses, of 100 to 1600 ms. */
 START_TEST(a_wrong_endpoint_fails_within_seconds)
 {
     uint64_t tries;
@@ -26,6 +28,8 @@ START_TEST(a_wrong_endpoint_fails_within_seconds)
 }
 END_TEST
 
+/* Each request takes a minute to time out, and an unknown endpoint gets 10 s from its first
+ * failure. */
 START_TEST(an_endpoint_that_has_never_answered_misses_only_two_deadlines)
 {
     struct retry retry = {0};
@@ -34,6 +38,7 @@ START_TEST(an_endpoint_that_has_never_answered_misses_only_two_deadlines)
 }
 END_TEST
 
+/* 2499 takes the most off a pause of 5 s. */
 START_TEST(a_known_storage_gets_ten_minutes_and_few_requests)
 {
     static const uint32_t randoms[] = {0, 2499, UINT32_MAX};

@@ -1,6 +1,7 @@
-/* Tests how the archive reaches a cloud: the validation of its settings, the parsing of replies
- * from providers of temporary credentials, and the times of renewals. No error may quote a secret
- * or a token. The last test reads a list of encryption keys. No test here makes a request. */
+/* Tests how the archive, a backup in S3 or a storage like it, reaches a cloud: the validation of
+ * its settings, the parsing of replies from providers of temporary credentials, and the times of
+ * renewals. No error may quote a secret or a token. The last test reads a list of encryption keys.
+ * No test here makes a request. Parsers of URLs return an error text, or NULL on success. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -28,6 +29,8 @@ static bool configure(struct config *config, const char *text, struct buf *error
     return is_good;
 }
 
+/* A provider's reply has secrets, so plain HTTP is allowed only to loopback and link-local
+ * addresses, and to the IPv6 range of AWS's own providers. */
 START_TEST(plain_http_stays_on_the_machine_or_its_link)
 {
     static const char *const right[] = {"https://sts.example",    "https://10.0.0.1:8443/a?b=c",
@@ -58,6 +61,8 @@ START_TEST(plain_http_stays_on_the_machine_or_its_link)
 }
 END_TEST
 
+/* An S3 bucket can be a prefix of the host name only if it is one DNS label in lower case, and the
+ * host is no IP address. */
 START_TEST(only_a_label_moves_into_the_host)
 {
     static const char *const buckets[] = {"a.b.c", "Shop", "a_b", "-ab", "ab-"};
@@ -100,6 +105,7 @@ START_TEST(wrong_settings_are_named_without_their_secrets)
 }
 END_TEST
 
+/* A row has the settings, and the resulting region and CA file. */
 START_TEST(the_usual_variables_count_only_with_a_provider)
 {
     static const char *const rows[][3] = {
@@ -155,6 +161,8 @@ START_TEST(a_container_has_its_url_from_the_setting_or_the_variables)
 }
 END_TEST
 
+/* The longest token that fits is read. A longer one, or a reply without its last byte, is
+ * refused. */
 START_TEST(a_token_arrives_whole_or_not_at_all)
 {
     static const char *const forms[][2] = {
@@ -194,6 +202,7 @@ START_TEST(a_continuation_token_may_be_long)
 }
 END_TEST
 
+/* Any 16 consecutive bytes of the token count as a quote. */
 START_TEST(an_error_that_quotes_the_token_loses_its_message)
 {
     static const char *const rows[][2] = {
@@ -210,6 +219,7 @@ START_TEST(an_error_that_quotes_the_token_loses_its_message)
 }
 END_TEST
 
+/* A row has the reply's body, and the code and the message that are taken from it. */
 START_TEST(a_refusal_has_its_reason_in_any_form)
 {
     static const char *const rows[][3] = {
@@ -233,6 +243,9 @@ START_TEST(a_refusal_has_its_reason_in_any_form)
 }
 END_TEST
 
+/* Credentials are renewed 15 minutes before they expire, or at half their life if that is later.
+ * The pause after a failed renewal is at most 30 s, and 500 ms once the storage has refused
+ * them. */
 START_TEST(renewals_are_early_and_failed_ones_pause)
 {
     const uint64_t now_ms = 1000;
@@ -254,6 +267,7 @@ START_TEST(renewals_are_early_and_failed_ones_pause)
 }
 END_TEST
 
+/* The parser returns 0, or the number of the first wrong line. */
 START_TEST(a_list_has_a_key_on_each_line)
 {
     struct archive_key second;

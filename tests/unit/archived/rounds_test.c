@@ -1,12 +1,19 @@
-/* Tests archived's rounds and its graceful stop on node 0 of three, with one bucket, in virtual
- * time. The test plays the supervisor and netd.
+/* Tests the rounds and the graceful stop of archived, the process that copies logs to object
+ * storage. It runs on node 0 of three, with one bucket (a Raft group with one log), in virtual
+ * time. The test plays the node's other processes, the supervisor and netd.
  *
  * A *round* takes a consistent *cut*, named by a position in the global order, and posts it as news
  * for the bucket's uploads. The interval is an hour, so any earlier cut has a special cause. A
  * stopping node takes a position as its target, and waits until the nodes' *notes* (their reports
  * on the archive) show a cut that reaches it. If the stop leaves no quorum, it *ends the store*,
  * and is complete only with the store's last position. The store starts at position 100 and entry
- * 50. */
+ * 50.
+ *
+ * `position` is what archived is told when it asks for a cut, `last_position` is that of the last
+ * event in the node's own logs, and `wanted_position` is a stopping peer's target. A peer's
+ * `shipped` is the cut that it has archived, and its `erased_idx` the log index up to which it has
+ * compacted erased content. It is blocked if the archive has another history, and split if the
+ * nodes use different storages or keys. A leader of NODES means none. */
 #include "archived/core/rounds.h"
 #include "tests/unit/run.h"
 
@@ -143,6 +150,7 @@ static bool is_complete(const struct bench *bench)
     return archive_stop_is_complete(&bench->rounds.stop.status, bench->last_position);
 }
 
+/* Any replica may lead next, and would upload what it has. One that is gone counts as 0. */
 START_TEST(an_erasure_counts_when_all_replicas_have_compacted)
 {
     struct bench bench;
@@ -250,6 +258,8 @@ START_TEST(the_last_node_goes_by_the_notes_of_those_before_it)
 }
 END_TEST
 
+/* Node 2 has no vote, so node 1's loss ends the quorum, and node 0's stop ends the store. The last
+ * row is the control: a node that doesn't lead needn't archive, so the stop waits. */
 START_TEST(a_stop_does_not_wait_for_a_cut_that_cannot_come)
 {
     struct bench bench;
@@ -276,6 +286,7 @@ START_TEST(a_stop_does_not_wait_for_a_cut_that_cannot_come)
 }
 END_TEST
 
+/* A position of 0 is no target. 90 never reaches the last position, 100. */
 START_TEST(a_stop_asks_until_it_has_a_target_and_gives_up_after_three)
 {
     struct bench bench;

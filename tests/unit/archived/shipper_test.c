@@ -1,6 +1,13 @@
-/* Tests a bucket's *shipper*, which wraps the planner that uploads the bucket's log to the archive.
- * The tests show how it reacts to *news* (the leader's term, committed index and cut, and the
- * store's generation), and which errors and damage it reports to operators. */
+/* Tests a bucket's *shipper*, which wraps the planner that uploads the bucket's log to the archive
+ * in object storage. A bucket is a Raft group. The tests show how it reacts to *news* (the leader's
+ * term, committed index and cut, and the store's generation), and which errors and damage it
+ * reports to operators.
+ *
+ * A cut is the entry up to which to upload, and a generation is the store's folder in the archive.
+ * The planner has kinds of work, of which WORK_SHIP (uploading) is more urgent than WORK_SCRUB
+ * (reading back). ERR_READ means that the log couldn't be read, ERR_IO that the storage refuses,
+ * and ERR_AGAIN a passing error. The planner starts as PLAN_UNLISTED, and is PLAN_JOINED once it
+ * has accepted the archive. */
 #include "archived/core/shipper.h"
 
 #include "common/generation.h"
@@ -36,6 +43,8 @@ static void assert_error_after(struct bucket_shipper *shipper, enum work work, e
     ck_assert_str_eq(report.error, expected);
 }
 
+/* Listings are 720 intervals apart, and an unanswered request may take effect for 12. An interval
+ * counts as at most 5 s here. */
 START_TEST(periods_follow_the_interval_up_to_its_default)
 {
     struct bucket_shipper shipper;
@@ -47,6 +56,8 @@ START_TEST(periods_follow_the_interval_up_to_its_default)
 }
 END_TEST
 
+/* A rewrite is a compaction of the log, after which objects must be compared with it again.
+ * `rewrites` counts them, and erased_idx is how far all replicas have compacted erased content. */
 START_TEST(a_new_term_restarts_the_plan_and_a_new_generation_drops_its_listing)
 {
     struct bucket_shipper shipper;
@@ -75,6 +86,8 @@ START_TEST(a_new_term_restarts_the_plan_and_a_new_generation_drops_its_listing)
 }
 END_TEST
 
+/* ERR_IO gets the longest pause, a minute. An upload that a stopping node awaits pauses at most 200
+ * ms. */
 START_TEST(a_stop_shortens_the_backoff)
 {
     struct bucket_shipper shipper;
@@ -93,6 +106,8 @@ START_TEST(a_stop_shortens_the_backoff)
 }
 END_TEST
 
+/* The first four consecutive failures to read the log aren't reported. `is_unreadable` means that
+ * reading back fails. */
 START_TEST(the_error_is_that_of_the_most_urgent_work_that_still_fails)
 {
     struct bucket_shipper shipper;
@@ -110,6 +125,7 @@ START_TEST(the_error_is_that_of_the_most_urgent_work_that_still_fails)
 }
 END_TEST
 
+/* The sample is an object that another node reads, to check that both use the same storage. */
 START_TEST(an_intact_archive_reports_its_scrub_and_a_sample)
 {
     struct bucket_shipper shipper;
@@ -122,6 +138,8 @@ START_TEST(an_intact_archive_reports_its_scrub_and_a_sample)
 }
 END_TEST
 
+/* The archive has the entries up to 20, so damage that ends at 21 isn't repaired yet. The findings
+ * are of time 0. */
 START_TEST(damage_is_shown_for_an_hour_and_until_it_is_repaired)
 {
     static const struct {

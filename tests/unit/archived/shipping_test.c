@@ -1,12 +1,22 @@
-/* Tests how a new leader's planner judges the archive that it finds, and uploads new entries. It
- * *locates* an object by comparing the hash chain in the object's name with the log's. An object of
- * another history is *foreign*, and blocks all uploads if the archive ends with it. Entries are
- * uploaded up to a consistent *cut*, whose position goes into the name of the cut's last object.
+/* Tests how a new leader's planner judges the archive that it finds, a copy of its log in object
+ * storage, and uploads new entries. It *locates* an object by comparing the hash chain in the
+ * object's name with the log's. An object of another history is *foreign*, and blocks all uploads
+ * if the archive ends with it. Entries are uploaded up to a consistent *cut*, where a restore can
+ * end. Its position, a number in the global order of events, goes into the name of the cut's last
+ * object.
  *
  * The plan starts with an empty archive and a log of 100 entries. add(a, b) adds an object with the
  * entries in (a, b]; objects are numbered from 1. BEGIN asserts the next step, urgent or upkeep,
  * and starts it; EXPECT only asserts it. Waits are in ms. The interval is 5 s, listings are an hour
- * apart, and an unanswered upload may arrive for a minute. */
+ * apart, and an unanswered upload may arrive for a minute.
+ *
+ * "write 5-9" uploads the entries in (5, 9], and "idle" means no step until new facts come. `store`
+ * and `locate` end their steps with success, and `list` answers with the known objects;
+ * early_listing begins a listing before its time. status() has the entry (idx) and the cut
+ * (position) that the archive reaches, and the time by which it has all commits (current_ms). Its
+ * state is FORKED if foreign objects exist but don't block. allow_old_key lets the planner read
+ * objects under the encryption key OLD_KEY. ERR_READ means that no request was sent, ERR_IO that
+ * the storage refuses, and ERR_AGAIN a passing error. */
 #include "tests/unit/archived/planner.h"
 
 /* Begins a term and lists the archive. The leader was last confirmed before that listing. */
@@ -20,12 +30,15 @@ static void take_over(void)
     ck_assert_int_eq(status().state, ARCHIVE_STARTING);
 }
 
-/* Tells the planner a cut at this entry. A position of 0 means that the cut has none. */
+/* Tells the planner a cut at this entry. A position of 0 means that the cut has none. idx + 2 is
+ * the commit index after the position was taken, up to which a reader looks for the cut's end. */
 static void cut(uint64_t idx, uint64_t position)
 {
     plan_on_cut(&plan, &(struct cut){idx, idx + 2, position, now_ms});
 }
 
+/* The located object vouches for the one before it, whose last chain is its first. The next number
+ * continues from the listed ones. */
 START_TEST(one_read_of_the_log_judges_a_chain_of_objects)
 {
     add(0, 5)->delete_failed_ms = 1;
@@ -42,6 +55,8 @@ START_TEST(one_read_of_the_log_judges_a_chain_of_objects)
 }
 END_TEST
 
+/* The object might be a later leader's, until this one has confirmed after the listing that nothing
+ * more was committed. */
 START_TEST(an_object_beyond_the_log_is_foreign_once_the_leader_is_confirmed)
 {
     add(0, 101);
@@ -191,6 +206,8 @@ START_TEST(an_idle_bucket_ships_an_empty_object_only_for_a_new_position)
 }
 END_TEST
 
+/* An empty object copies its chain from an object under the current key. Without one, it must hold
+ * an entry. */
 START_TEST(the_last_entry_is_repeated_if_only_an_old_key_has_its_chain)
 {
     add(0, 12)->name.key_id = OLD_KEY;
@@ -205,6 +222,8 @@ START_TEST(the_last_entry_is_repeated_if_only_an_old_key_has_its_chain)
 }
 END_TEST
 
+/* A rewrite is a compaction of the log's entries in (after, last]. The step may read up to entry
+ * 14, so a rewrite within (5, 14] outdates it. */
 START_TEST(a_reading_is_dropped_if_its_entries_were_rewritten)
 {
     static const struct {
@@ -223,6 +242,8 @@ START_TEST(a_reading_is_dropped_if_its_entries_were_rewritten)
 }
 END_TEST
 
+/* The object may then differ from the log, and isn't known to be free of any erased content (clean
+ * up to 0). */
 START_TEST(an_upload_that_was_listed_and_rewritten_meanwhile_counts_once_and_as_unknown)
 {
     cut(12, 80);
@@ -238,6 +259,9 @@ START_TEST(an_upload_that_was_listed_and_rewritten_meanwhile_counts_once_and_as_
 }
 END_TEST
 
+/* Compaction empties the prepare of a two-phase commit once a later entry has stored its events. If
+ * that entry lies beyond settled_by_idx (`lacks_parts`), a restore would miss them, so nothing is
+ * uploaded. */
 START_TEST(an_emptied_prepare_waits_for_the_next_cut)
 {
     const bool ships = _i == 1;
@@ -291,6 +315,8 @@ START_TEST(an_upload_without_a_reply_is_looked_for_when_it_must_have_ended)
 }
 END_TEST
 
+/* `random` takes up to half off a pause: 999 % 500 of 1000 ms. ERR_IO gets the longest pause at
+ * once. */
 START_TEST(pauses_double_up_to_twelve_intervals_and_end_with_a_success)
 {
     static const char *const waits[] = {"wait 1000",  "wait 2000",  "wait 4000", "wait 8000",

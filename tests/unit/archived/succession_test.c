@@ -1,11 +1,15 @@
-/* Tests which generation of the archive a restore takes after splits. A split continues a store in
- * a new generation, whose buckets (the children) get a consistent cut only once they are in
- * service. A restore takes the newest generation in service. It goes back to the predecessor if
- * that reaches `until`, or if some children lack their first cut and the others are hardly ahead.
- * `takes_all` prevents going back.
+/* Tests which generation of the archive a restore takes after splits. A generation is a store's
+ * folder in the archive, its backup in object storage. A split, which gives a store more buckets
+ * (shards), continues it in a new generation, whose buckets (the children) get a consistent cut
+ * only once they are in service. A restore takes the newest generation in service. It goes back to
+ * the predecessor if that reaches `until`, the position to restore to (0: the end), or if some
+ * children lack their first cut and the others are at most BEYOND_POSITIONS_MAX, a minute, ahead.
+ * `takes_all` prevents going back. Unless there is exactly one newest generation in service, NONE
+ * is chosen.
  *
  * A generation is written as {number, predecessor, the latest cut of all buckets, the highest cut
- * of any}. Cuts are positions, and 0 means none. */
+ * of any}. Cuts are positions in the global order of events at which a restore can end, and 0 means
+ * none. */
 #include "archived/core/succession.h"
 #include "tests/unit/run.h"
 

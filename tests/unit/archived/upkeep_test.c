@@ -1,11 +1,20 @@
 /* Tests which objects the archive's planner merges, replaces and deletes, and how it retries that.
- * An object is deleted only when it has a *cover*: intact objects of higher numbers with the same
- * entries. If its content differs from the log's, it stays for an undo time of 10 s. An object's
- * `level` counts its merges, and its `position` names the consistent cut that it ends.
+ * The archive is a copy of a log in object storage. An object is deleted only when it has a
+ * *cover*: intact objects of higher numbers with the same entries. If its content differs from the
+ * log's, it stays until the cover is 10 s old, so that a restore can undo a deletion of events. An
+ * object's `level` counts its merges, and its `position` names the consistent cut that it ends,
+ * where a restore can stop.
  *
  * The plan starts with an empty archive. add(a, b) adds an object of size 100 with the entries in
  * (a, b]; objects are numbered from 1. BEGIN asserts the next step and starts it, and EXPECT only
- * asserts it. "compare #2" checks that object against the log, and waits are in ms. */
+ * asserts it. "compare #2" checks that object against the log, and waits are in ms.
+ *
+ * "write 5-9" uploads the entries in (5, 9], and "idle" means no step until new facts come.
+ * plan_on_rewritten says that compaction may have changed a range of entries. tell_erased(n) says
+ * that it has removed what the entries up to n erase, and an object without such content is clean
+ * up to n. A foreign object is of another log. After a failure, other deletions or rewrites pause
+ * for 1 s. The failed one is retried after 1 s, doubling up to 60 s, which ERR_IO (a refusal) gets
+ * at once. */
 #include "tests/unit/archived/planner.h"
 
 /* Adds `count` objects of one entry each, after those that are there. */
@@ -25,6 +34,9 @@ static void compare(struct step step, uint64_t size, uint64_t hash)
     end(step, ERR_OK);
 }
 
+/* A run is adjacent objects of one level. It is merged when it has MERGE_COUNT (30) objects, when
+ * the next would take it beyond OBJECT_BYTES, or when it has three and a final object or one of a
+ * higher level follows. An object is final at level 2, or from half of OBJECT_BYTES on. */
 START_TEST(small_objects_are_merged_when_their_run_is_long_or_full_or_closed)
 {
     static const struct {
@@ -56,6 +68,7 @@ START_TEST(small_objects_are_merged_when_their_run_is_long_or_full_or_closed)
 }
 END_TEST
 
+/* `rewrites_wait` holds merges back until the next cut is uploaded, here as an empty object. */
 START_TEST(a_merge_takes_over_the_cut_and_its_parts_go_at_once)
 {
     plan.config.merge_count = 2;
@@ -161,6 +174,8 @@ START_TEST(a_compacted_object_is_replaced_if_it_has_shrunk_by_a_quarter)
 }
 END_TEST
 
+/* The status waits for the undo time of the changed object, and afterwards only for the next
+ * check. */
 START_TEST(an_erasure_replaces_only_the_objects_that_it_has_changed)
 {
     add(0, 5);
@@ -179,6 +194,7 @@ START_TEST(an_erasure_replaces_only_the_objects_that_it_has_changed)
 }
 END_TEST
 
+/* An empty object under the old key is replaced by one with its last entry. */
 START_TEST(objects_under_an_old_key_are_encrypted_again)
 {
     allow_old_key();
@@ -259,6 +275,7 @@ START_TEST(a_failed_merge_is_retried_ahead_of_later_ones)
 }
 END_TEST
 
+/* A step that fails rests four times as long as it took, beside its backoff. */
 START_TEST(a_rewrite_that_fails_slowly_rests_but_lets_its_neighbours_go_on)
 {
     add_run(3, 0, 100);

@@ -1,10 +1,13 @@
-/* Tests the scan of a versioned storage, which proves that no old version of an object has content
- * that the log's entries up to scan.idx erase. The tests show which versions block the scan or
- * lower its idx, and which keys it skips. OWN is the bucket's folder in the current generation.
+/* Tests the scan of a versioned object storage that holds the archive, a copy of the logs. The scan
+ * proves that no old version of an object has content that the log's entries up to scan.idx erase.
+ * The tests show which versions block the scan or lower its idx, and which keys it skips. Keys are
+ * GENERATION/BUCKET/NAME, where a generation is one history of the store and a bucket one of its
+ * logs. OWN is the folder of the scanned log. scan.after is the key after which the next page
+ * begins.
  *
  * A *marker* records that a listing found all objects clean up to its erased_idx. So it vouches for
- * a version that was stored before that listing, and was still current when the marker was written.
- * The storage's times may be 2000 ms too late here. */
+ * a version that was stored more than 1000 ms before that listing, and was still current when the
+ * marker was written. The storage's times may be 2000 ms too late here. */
 #include "archived/core/versions.h"
 
 #include <stdio.h>
@@ -69,6 +72,8 @@ START_TEST(a_marker_vouches_for_what_was_deleted_after_it)
 }
 END_TEST
 
+/* "TOP0" skips the folder "TOP/", since '0' follows the slash. An entry erases only earlier ones,
+ * so objects that begin at scan.idx or later don't matter. */
 START_TEST(a_scan_jumps_over_what_cannot_matter)
 {
     static const struct {
@@ -88,6 +93,7 @@ START_TEST(a_scan_jumps_over_what_cannot_matter)
 }
 END_TEST
 
+/* No marker says anything about another generation, which may have the same content. */
 START_TEST(any_version_of_another_generation_blocks)
 {
     struct scene scene;
@@ -98,6 +104,8 @@ START_TEST(any_version_of_another_generation_blocks)
 }
 END_TEST
 
+/* version_page_cut drops the page's last key, which may have further versions, and returns false if
+ * that is the only one. */
 START_TEST(a_page_that_broke_off_keeps_only_whole_keys)
 {
     struct scene scene;

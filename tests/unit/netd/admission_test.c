@@ -1,7 +1,10 @@
 /* Tests the admission control for transactions over several keys. Only a limited number may compete
- * for a key, at first FIRST_LIMIT, and the others wait in netd in their order. The limit grows when
- * a transaction ends within QUICK_MS, and shrinks when it doesn't. A *pass* is one transaction's
- * admission. All enter at time 0, so the time of admission_leave is also their duration. */
+ * for a key, at first FIRST_LIMIT, and the others wait in their order in netd, the process that
+ * coordinates them. A transaction takes a slot at each of its keys in turn. The limit grows by one
+ * when a transaction ends in less than QUICK_MS while others wait, and shrinks by one when it takes
+ * longer. `told` counts the waiters that were admitted. A *pass* is one transaction's admission.
+ * All enter at time 0, so the time of admission_leave is also the duration of those that are
+ * admitted at once. */
 #include "netd/transactions/admission.h"
 #include "tests/unit/run.h"
 

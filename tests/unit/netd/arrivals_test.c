@@ -1,7 +1,8 @@
 /* Tests the bound on the memory that all clients' incomplete commands hold together. An *arrival*
- * is one client's share. Once the bound is reached, clients with more than a small share wait in
- * order, except for one, so that there is always progress. A client that holds memory and sends
- * nothing while others wait must give it back. arrivals_hold sets a client's bytes at a time,
+ * is one client's share. Once the bound is reached, clients with more than ARRIVAL_SMALL_BYTES wait
+ * in order, except for one, so that there is always progress. The exception is the first that asks.
+ * A client that holds memory and sends nothing for ARRIVAL_SILENT_MS while others wait must give it
+ * back, and arrivals_silent returns such a one. arrivals_hold sets a client's bytes at a time,
  * arrivals_admit asks whether it may be read, and arrivals_next returns a waiter that may go on. */
 
 #include "common/bytes.h"

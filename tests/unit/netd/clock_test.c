@@ -1,8 +1,10 @@
-/* Tests the hybrid logical clock by which netd proposes positions in the global order. Each
- * proposal lies in its bucket's *lane* (that bucket's share of the numbers), not below the time,
- * and above all that netd has proposed or learned. "The time" is the median of the nodes' wall
- * clocks, which they hear by gossip, so a minority of wrong clocks can't move it. It is 0 while it
- * is unknown. */
+/* Tests the hybrid logical clock by which netd, the process that serves clients, proposes
+ * positions: the numbers that order all events, about the nanoseconds since 1970. Each proposal
+ * lies in the *lane* of its bucket (that shard's share of each block of POSITION_TICK numbers), not
+ * below the time, and above all that netd has proposed or learned. "The time" is the median of the
+ * nodes' wall clocks, which they hear by gossip, so a minority of wrong clocks can't move it. It is
+ * 0 while it is unknown. node_clock_hear gets a node's wall clock, and this machine's monotonic
+ * clock at that moment. A roster is the membership list. */
 #include "netd/routing/clock.h"
 
 #include "tests/unit/run.h"
@@ -32,6 +34,8 @@ static struct clock_reading at(uint64_t wall_ns)
     return (struct clock_reading){.wall_ns = wall_ns, .monotonic_ns = UPTIME};
 }
 
+/* position_place returns the first number from its argument on at which `count` events fit into the
+ * lane. A lane recurs in each tick, so that is less than two ticks away. */
 START_TEST(proposals_ascend_across_lanes_whatever_the_time_does)
 {
     static const uint64_t times[] = {TRUE_TIME, TRUE_TIME, TRUE_TIME - YEAR, TRUE_TIME + YEAR, 0};
@@ -115,6 +119,8 @@ START_TEST(without_a_majority_the_clocks_that_were_heard_can_count)
 }
 END_TEST
 
+/* The last NODE_CLOCK_SAMPLES readings of a node are kept, and the one that is furthest ahead
+ * counts, as it was delayed least. */
 START_TEST(a_late_gossip_is_ignored_but_a_corrected_clock_is_believed)
 {
     config.node.count = 2;
@@ -127,6 +133,7 @@ START_TEST(a_late_gossip_is_ignored_but_a_corrected_clock_is_believed)
 }
 END_TEST
 
+/* Node 1's wrong reading is void once it corrects its clock, or its session ends. */
 START_TEST(two_clocks_that_are_wrong_in_turn_are_no_majority)
 {
     config.node.count = 3;
@@ -186,6 +193,8 @@ START_TEST(skews_are_measured_against_the_time)
 }
 END_TEST
 
+/* The median lags by the delay of the gossip, which is at most a heartbeat timeout. So the start of
+ * a delay is the own clock, clamped to between the median and that much later. */
 START_TEST(a_wait_counts_from_the_own_clock_unless_that_is_wrong)
 {
     const uint64_t heard = TRUE_TIME - (SECOND / 2);

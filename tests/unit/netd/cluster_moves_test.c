@@ -1,7 +1,9 @@
-/* Tests the cluster view behind `cluster status` while one bucket's replicas (*copies*) move: how
- * far the move is, and which states count as degraded or unavailable. Each test gives a target
- * placement (`wanted`), whose first node is the preferred leader, and lets the view hear the
- * replicas' gossip. A complete replica has BYTES, and any other is a learner. */
+/* Tests the cluster view behind `cluster status` while the replicas (*copies*) of one bucket, a
+ * Raft group, move: how far the move is, and which states count as degraded or unavailable. Each
+ * test gives a target placement (`wanted`), whose first node is the preferred leader, and lets the
+ * view hear the replicas' gossip. A complete replica has BYTES, and any other is a learner. A
+ * placement is written as {count, nodes}, and the roster is the membership list. `leader` in the
+ * gossip is a node's index plus 1. */
 #include "netd/cluster/view.h"
 #include "tests/unit/run.h"
 
@@ -92,6 +94,8 @@ START_TEST(copies_without_a_vote_make_no_quorum)
 }
 END_TEST
 
+/* When a single node gets a second replica, it keeps the only vote. The second is a spare once it
+ * has nearly all bytes. */
 START_TEST(the_second_of_two_is_done_without_a_vote)
 {
     struct cluster_view view;
@@ -106,7 +110,8 @@ START_TEST(the_second_of_two_is_done_without_a_vote)
 }
 END_TEST
 
-/* Scripts stop the next node as soon as the status says that nothing is wrong. */
+/* Scripts stop the next node as soon as the status says that nothing is wrong. In run 0 the voter
+ * on node 2 is lost, which leaves fewer than `voters_min`. In run 1 it still votes. */
 START_TEST(a_learner_that_replaces_a_lost_voter_is_a_problem)
 {
     struct cluster_view view;

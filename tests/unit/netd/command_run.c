@@ -1,5 +1,6 @@
-/* The fixture of the tests of netd's commands: one RESP3 client without a socket, on a node with
- * four buckets, at a fixed time. Commands and the router are real, and the test plays the rest.
+/* The fixture of the tests of the commands of netd, the process that serves clients: one RESP3
+ * client without a socket, on a node with four buckets (shards), at a fixed time. Commands and the
+ * router, which sends their requests to the buckets, are real, and the test plays the rest.
  *
  * try_to_send starts commands from a line of text, and take_reply returns what the client has got.
  * The router's requests gather in an outbox for each bucket, from which take_question takes them,
@@ -81,6 +82,8 @@ void run_setup(void)
     run.client.proto = 3;
 }
 
+/* Also checks that the memory which netd counts for watched streams, and for commands with many
+ * keys (wide_bytes), is given back. */
 void run_teardown(void)
 {
     CHECK_REPLY("");
@@ -105,6 +108,8 @@ void run_teardown(void)
     config_release(&run.config);
 }
 
+/* Commands then behave as on one node of three. The router has its own copy of the configuration,
+ * and keeps all buckets local. */
 void run_join_cluster(void)
 {
     run.config.node.count = 3;
@@ -157,6 +162,8 @@ void send_many(const char *head, const char *part, uint32_t count)
     buf_release(&line);
 }
 
+/* Takes what the client has got: RESP's lines with spaces between them, without the lengths of bulk
+ * strings. */
 const char *take_reply(void)
 {
     struct buf *out = &run.client.replies.out;
@@ -239,6 +246,7 @@ struct coordinator_job *coordinator_submit(struct coordinator *coordinator,
     return &run.job;
 }
 
+/* Holds are the locks of prepared transactions, and to settle one is to commit or abort it. */
 struct coordinator_job *coordinator_list_holds(struct coordinator *coordinator, uint64_t count,
                                                const struct holds_request *request)
 {

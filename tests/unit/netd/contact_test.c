@@ -1,8 +1,10 @@
 /* Tests when a node counts as cut off from its cluster, and what it then does with its clients, in
- * virtual time. It is cut off if it sees neither a majority of the nodes nor a bucket's leader.
- * After PATIENCE_MS of that, it *dismisses* its waiting clients, so that they try another node. A
- * node that isn't cut off *invites* clients a second after another node's loss, which tells them to
- * come to it. Each change of a node is also reported once, as *news*. */
+ * virtual time. It is cut off if it sees neither a majority of the nodes nor the leader of any
+ * bucket (Raft group). After PATIENCE_MS of that, it *dismisses* its waiting clients, so that they
+ * try another node. A node that isn't cut off *invites* clients a second after another node's loss,
+ * which tells them to come to it. Each change of a node is also reported once, as *news*: that it
+ * is first heard, is lost, or is back. A `census` is what the node sees, and CONTACT_SETTLE_MS is
+ * that second. */
 #include "netd/cluster/contact.h"
 #include "tests/unit/run.h"
 
@@ -107,6 +109,7 @@ START_TEST(short_cuts_do_not_add_up)
 }
 END_TEST
 
+/* Takes the news about node 2. */
 static enum contact_news news(struct world *world, bool is_heard)
 {
     return contact_take_news(&world->contact, 2, is_heard, world->now_ms);

@@ -1,12 +1,19 @@
-/* Tests the coordinator of two-phase commits. It *prepares* (locks) the keys bucket by bucket, in
+/* Tests the coordinator of two-phase commits in netd, the process that serves clients. A bucket is
+ * a shard with its own log. The coordinator *prepares* (locks) the keys bucket by bucket, in
  * ascending order. It then commits by an ordinary append of the last key that has events, whose
  * bucket *decides* the transaction. At last it *settles* the prepared buckets, and *looks up* their
  * results if the settlements' replies lack them. After an unclear commit, or when a bucket reports
  * an overdue lock (*hold*), it asks the deciding bucket for the *outcome*.
  *
  * This file stands in for the router: it keeps the calls, and each test asserts and answers them in
- * their order. The teardown fails if any is left. *Tokens* are ids that the client gave. A *far*
- * condition is one that netd must read for, because it exceeds the leader's budget. */
+ * their order. The teardown fails if any is left. *Tokens* are event ids that the client gave
+ * (APPEND_GIVEN_ID), so the request may repeat a stored one. A *far* condition is one that netd
+ * must read for, because it exceeds the leader's budget.
+ *
+ * A position is a number in the global order of events, about a time in nanoseconds. A try's
+ * deadline is the highest position that its commit may take, and its allowance is the time until
+ * then. The coordinator's clock learns each position in a reply, and each reply here is 10 above
+ * it. An event's id is its key here, and 7, 22 and 33 are arbitrary sequence numbers. */
 #include "netd/routing/far.h"
 #include "netd/transactions/coordinator.h"
 #include "tests/unit/run.h"
@@ -258,6 +265,8 @@ static void ck_done(enum err err)
 
 /* --- the tests --- */
 
+/* The committing key (1) is locked too, without its events, because a later bucket is still to be
+ * prepared. */
 START_TEST(buckets_are_prepared_ascending_and_the_last_key_with_events_commits)
 {
     add_key(3, false, 0);
@@ -288,6 +297,7 @@ START_TEST(buckets_are_prepared_ascending_and_the_last_key_with_events_commits)
 }
 END_TEST
 
+/* The bucket names the second of its own keys, which is the third of the request. */
 START_TEST(a_refusal_names_the_submitted_key_and_aborts_the_earlier_buckets)
 {
     add_key(3, true, 0);
@@ -304,6 +314,8 @@ START_TEST(a_refusal_names_the_submitted_key_and_aborts_the_earlier_buckets)
 }
 END_TEST
 
+/* ERR_LATE tells the position that the bucket has passed (`high`). The next try has a new id, and
+ * twice the allowance. */
 START_TEST(a_late_commit_is_tried_again_above_high_until_the_time_is_up)
 {
     const uint64_t high = BEGIN_POSITION + 5000 * POSITIONS_PER_MS;
@@ -326,6 +338,8 @@ END_TEST
 
 enum { IS_COMMITTED, IS_ABORTED, IS_UNREADABLE, OUTCOMES };
 
+/* `maybe` means that the router has sent an earlier copy without a reply. ERR_TIMEOUT tells the
+ * client that the outcome is unknown. */
 START_TEST(a_refused_commit_with_an_unanswered_copy_asks_for_the_outcome)
 {
     submit_transfer(0);
@@ -353,6 +367,8 @@ END_TEST
 
 enum { ALL_KNOWN, NONE_KNOWN, ONE_KNOWN, OF_TWO_TRANSACTIONS, TOKEN_CASES };
 
+/* The refusal may be caused by the request's own earlier commit. It is a repeat if one transaction
+ * has stored all its events, and ERR_EXISTS if only some are stored, or by different ones. */
 START_TEST(with_tokens_a_refusal_counts_only_if_the_commit_event_is_not_stored)
 {
     const struct uuid earlier = uuid_random((uint8_t[16]){0xee});
@@ -376,6 +392,7 @@ START_TEST(with_tokens_a_refusal_counts_only_if_the_commit_event_is_not_stored)
 }
 END_TEST
 
+/* A strong close_req at position 0 changes nothing, but only a leader with a quorum answers it. */
 START_TEST(nothing_is_held_until_the_deciding_bucket_has_a_leader)
 {
     world.seeks_leader = true;
@@ -408,7 +425,7 @@ START_TEST(an_overdue_hold_is_settled_only_as_the_deciding_bucket_says)
     const struct msg_overdue overdue = {.transaction_id = id,
                                         .commit_event = world.keys[0].partition_key};
     coordinator_on_overdue(world.coordinator, 1, &overdue);
-    coordinator_on_overdue(world.coordinator, 1, &overdue); /* this one asks nothing */
+    coordinator_on_overdue(world.coordinator, 1, &overdue); /* a repeated report asks nothing */
     struct call *ask = next_call(TAG_outcome_req, 3);
     if (_i == IS_UNREADABLE) {
         refuse(ask, (struct msg_fail_reply){.error = ERR_READ});
@@ -420,6 +437,7 @@ START_TEST(an_overdue_hold_is_settled_only_as_the_deciding_bucket_says)
 }
 END_TEST
 
+/* The first report is dropped, and the bucket reports again. */
 START_TEST(an_overdue_commit_gets_no_positions_before_the_time_is_known)
 {
     const struct uuid id = uuid_random((uint8_t[16]){0xee});
@@ -436,6 +454,7 @@ START_TEST(an_overdue_commit_gets_no_positions_before_the_time_is_known)
 }
 END_TEST
 
+/* Asserts that these conditions are being read, and ends the read with the revised ones. */
 static void end_read(const char *conditions, const char *revised)
 {
     struct far_reader *reader = world.reader;
@@ -482,6 +501,9 @@ static uint64_t next_drawn_after(void)
     return world.calls[world.taken]->msg.u.append_req.drawn_after;
 }
 
+/* `drawn_after` is a position that the bucket had reached before any copy was sent, so it looks for
+ * duplicates only above it. The stub's value is the clock minus the bucket's number. 0 means
+ * anywhere. */
 START_TEST(each_try_names_the_positions_from_before_the_first_unless_an_id_is_given)
 {
     add_key(0, true, 0);

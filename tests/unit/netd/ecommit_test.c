@@ -2,11 +2,19 @@
  * how a stream begins and ends: their limits, and the replies that a healthy single node never
  * gives. A *guard* is one precondition, and a *ticket* is the delivery that an ACK clause names.
  *
- * The test plays the client, the buckets and the coordinator of two-phase commits. SEND starts
- * commands, take_question and ANSWER serve a bucket's next request, and REFUSE_TRANSACTION fails
- * the transaction at the coordinator. A bucket says ERR_NOTFOUND where a mere check of guards
- * passes. The streams a, c and d are in the partitions 28, 24 and 2. session_need is the watermark
- * that the connection's later reads must see. */
+ * The test plays the client, the buckets (shards) and the coordinator of two-phase commits. SEND
+ * starts commands, take_question and ANSWER serve a bucket's next request, and REFUSE_TRANSACTION
+ * fails the transaction at the coordinator. A bucket says ERR_NOTFOUND where a mere check of guards
+ * passes. The streams a, c and d are in the partitions 28, 24 and 2. session_need is the watermark,
+ * a count of a partition's events, that the connection's later reads must see. A partition is in
+ * the bucket of its number modulo 4.
+ *
+ * REQUEST is an idempotency key, and COMMAND an id that only one request may commit; any other is a
+ * `repeat`. EXPECT demands a stream's version, and UNLESS that no event matches a query; {d} is the
+ * partition key of stream d. A bucket names a failed guard by its `label`, its number from 1, and a
+ * stream's `length` is its last version plus 1. Replies are RESP3's lines with spaces between them.
+ * try_to_send returns false if a command must wait, and the teardown fails if a request or a reply
+ * is left over. */
 #include <stdio.h>
 
 #include "common/data_format.h"
@@ -64,6 +72,8 @@ START_TEST(later_reads_see_the_command_of_a_repeat)
 }
 END_TEST
 
+/* After a definite refusal by the coordinator, netd asks the bucket of COMMAND's stream whether
+ * another request has committed the command. */
 START_TEST(only_a_final_refusal_of_several_keys_asks_for_the_command)
 {
     SEND(COMMIT " COMMAND d pay EVENT d E p");
@@ -80,6 +90,7 @@ START_TEST(only_a_final_refusal_of_several_keys_asks_for_the_command)
 }
 END_TEST
 
+/* The errors are no valid ones, and the last reply lacks the event. */
 START_TEST(an_answer_that_cannot_be_read_leaves_the_outcome_unknown)
 {
     const uint64_t errors[] = {ERR_OK, ERR_COUNT};
@@ -135,6 +146,8 @@ START_TEST(compat_looks_for_each_key_that_can_exist)
 }
 END_TEST
 
+/* The UUID is the partition key of stream d. COMMAND needs an event under its stream's key, which
+ * records it. */
 START_TEST(a_mistake_names_its_clause)
 {
     SEND(COMMIT
@@ -145,6 +158,7 @@ START_TEST(a_mistake_names_its_clause)
 }
 END_TEST
 
+/* The node's data format must first be raised to one that knows ECOMMIT. */
 START_TEST(it_waits_for_its_format)
 {
     formats_init(&run.services.formats, NULL, DATA_FORMAT_COMMITS - 1, 1000);
@@ -172,6 +186,8 @@ START_TEST(a_client_may_leave_while_a_reply_waits_for_an_earlier_one)
 }
 END_TEST
 
+/* A command with more than LOOKUPS_NARROW_MAX keys counts its memory in wide_bytes. The last
+ * request asks for the COMMAND. */
 START_TEST(checks_count_in_the_bounds_of_the_node_until_they_are_answered)
 {
     struct router_stats stats;
@@ -209,6 +225,7 @@ START_TEST(a_read_has_the_consistency_that_it_names)
 }
 END_TEST
 
+/* A token is the partition's watermark at the read, and the partition. */
 START_TEST(the_state_of_a_whole_stream_costs_one_request)
 {
     SEND(_i == 0 ? "ESCAN d - + STATE" : "ESCAN d 0 9223372036854775807 STATE");
@@ -227,6 +244,7 @@ static void read_trimmed_stream(void)
     take_question(TAG_version_req);
 }
 
+/* `first_before` is the stream's first version at the time when this event was appended. */
 static void answer_event(const struct rec_stored_event *event, uint64_t first_before)
 {
     struct buf list = {0};
@@ -235,7 +253,8 @@ static void answer_event(const struct rec_stored_event *event, uint64_t first_be
     buf_release(&list);
 }
 
-/* Answers with a record of the deletion log that has this element. A `next` of 0 ends the range. */
+/* Answers with a record of the deletion log that has this element. A `next` of 0 ends the range.
+ * The deletion log is the partition's stream `$deletions`. */
 static void answer_record(const char *element, uint64_t next)
 {
     struct buf metadata = {0};
@@ -249,6 +268,9 @@ static void answer_record(const char *element, uint64_t next)
     buf_release(&list);
 }
 
+/* A stream that has been empty counts as deleted only if a record in the deletion log erases all
+ * its earlier versions (`erased_below`), and otherwise as trimmed. netd searches that log
+ * backwards, down to the sequence of the last event that is gone. */
 START_TEST(a_stream_may_be_deleted_while_its_state_is_read)
 {
     read_trimmed_stream();
@@ -269,7 +291,8 @@ START_TEST(a_stream_may_be_deleted_while_its_state_is_read)
 }
 END_TEST
 
-/* An older replica skips the trimmed event, and a corrupt one can't read it. */
+/* An older replica skips the trimmed event, and a corrupt one can't read it. Neither record erases
+ * all of stream d below version 3. */
 START_TEST(without_its_lower_bound_the_deletion_log_is_searched_to_its_start)
 {
     read_trimmed_stream();

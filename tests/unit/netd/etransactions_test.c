@@ -1,10 +1,13 @@
 /* Tests the command ETRANSACTIONS. It lists *holds*, the locks of prepared transactions, and lets
- * an operator *settle* (commit or abort) one by hand. That is allowed if the deciding bucket's
- * commit record agrees, or can't be read.
+ * an operator *settle* (commit or abort) one by hand. A bucket is a shard with its own log. A
+ * transaction is committed if its commit event is stored, and that event's bucket decides it. The
+ * operator's choice must agree with that commit record, unless it can't be read.
  *
  * The test plays the client, four buckets and the coordinator. SEND starts a command, ANSWER
  * replies to a bucket's request, and end_job finishes the coordinator's job with a result for each
- * bucket. CHECK_REPLY shows RESP's lines with spaces between them. */
+ * bucket. CHECK_REPLY shows RESP's lines with spaces between them. A bucket's `total` counts its
+ * holds in a listing, and those that it has ended in a settlement. Each job gets 2 s, because the
+ * command is needed most while a bucket is unreachable. */
 #include "tests/unit/netd/command_run.h"
 #include "tests/unit/run.h"
 
@@ -20,7 +23,8 @@ static void end_job(unsigned kind, const struct bucket_holds *buckets)
     run.job.holds.done(run.job.holds.ctx, buckets);
 }
 
-/* Adds a hold whose transaction bucket 2 decides. `streams` has a letter for each stream. */
+/* Adds a hold whose transaction bucket 2 decides. `streams` has a letter for each stream. The
+ * commit event has the id of stream d's key, which lies in that bucket. */
 static void add_hold(struct buf *holds, uint8_t transaction, uint64_t age_ms, const char *streams)
 {
     struct buf names = {0};
@@ -150,6 +154,9 @@ START_TEST(the_operator_cannot_contradict_the_commit_record)
 }
 END_TEST
 
+/* A single node has no replica to repair a corrupt prepare from. So ABORT of a committed
+ * transaction first commits all that it can, and then aborts the rest only if corruption (ERR_READ)
+ * is the only error. */
 START_TEST(a_single_node_gives_up_corrupt_parts_only_when_all_others_are_stored)
 {
     const struct bucket_holds *const refused[] = {
@@ -168,6 +175,7 @@ START_TEST(a_single_node_gives_up_corrupt_parts_only_when_all_others_are_stored)
 }
 END_TEST
 
+/* "of another client" is stale text in the shared error buffer, which must not reach the reply. */
 START_TEST(where_no_hold_ends_a_bucket_says_why)
 {
     static const struct {

@@ -1,12 +1,19 @@
-/* Tests WATCH and EXEC: what they ask of buckets, and what the client learns from each reply. A
- * transaction with one partition key is a plain append, and one with several goes to the
+/* Tests WATCH and EXEC: what they ask of buckets (shards), and what the client learns from each
+ * reply. A transaction with one partition key is a plain append, and one with several goes to the
  * coordinator of two-phase commits.
  *
  * The test plays the client, the buckets and the coordinator. SEND starts commands, and try_to_send
  * returns false if one has to wait. take_question and ANSWER serve a bucket's next request, and
  * REFUSE_TRANSACTION fails the transaction at the coordinator. Replies are RESP3's lines with
  * spaces between them, so "_" is null. The streams a, c and d are in the partitions 28, 24 and 2.
- * session_need is the watermark that the connection's later reads must see. */
+ * session_need is the watermark, a count of a partition's events, that the connection's later reads
+ * must see.
+ *
+ * x{a} is a stream under the partition key of stream a. EUNLESS adds the condition that no event
+ * under a key matches. ERR_CHANGED means that a watch or a condition has failed. The coordinator
+ * gets the keys in the order of their UUIDs: c, e, a, d. The event of version N has the id "N-1".
+ * "of another client" is stale text in the shared error buffer, which must not reach a reply. The
+ * teardown fails if a request or a reply is left over. */
 #include "common/data_format.h"
 #include "tests/unit/netd/command_run.h"
 #include "tests/unit/run.h"
@@ -36,7 +43,8 @@ static void store_parts(bool duplicate)
     buf_release(&event);
 }
 
-/* A bucket stores no key that the name implies, and looks only for ids that a client has chosen. */
+/* A bucket stores no key that the stream's name implies (APPEND_NAMES_KEY), and looks for
+ * duplicates only of ids that a client has chosen (APPEND_GIVEN_ID). */
 START_TEST(each_key_tells_whether_the_client_chose_it_or_an_id)
 {
     SEND("MULTI; EAPPEND a E IDEMPOTENCY_KEY k; EAPPEND x E PARTITION_KEY " KEY_OF_D
@@ -110,6 +118,8 @@ START_TEST(an_answer_that_lacks_events_is_an_error)
 }
 END_TEST
 
+/* The node's data format must first be raised to one that knows such transactions, or conditions.
+ * formats_take_question returns the format that netd asks for. */
 START_TEST(a_transaction_waits_for_the_coordinator_and_for_its_format)
 {
     run.is_coordinator_full = true;
@@ -127,6 +137,7 @@ START_TEST(a_transaction_waits_for_the_coordinator_and_for_its_format)
 }
 END_TEST
 
+/* ERR_CROSSSLOT means that the acknowledged event has another partition key than the append. */
 START_TEST(an_acknowledgement_of_another_key_takes_two_phases_once_there_is_room)
 {
     SEND("MULTI; XADD a * f v; XACK b g 0-1; EXEC");
@@ -205,7 +216,9 @@ START_TEST(the_watches_of_all_clients_share_a_bound)
 }
 END_TEST
 
-/* A client that has read the error may go on with other streams. */
+/* A client that has read the error may go on with other streams. After a failed WATCH, EXEC replies
+ * null if it was sent before the client could read the error (`unseen`), or if it writes that
+ * stream. */
 START_TEST(a_watch_that_a_bucket_fails_stops_what_it_was_to_guard)
 {
     static const struct {
@@ -227,6 +240,7 @@ START_TEST(a_watch_that_a_bucket_fails_stops_what_it_was_to_guard)
 }
 END_TEST
 
+/* After an error that invites a retry, the watches stay for it. */
 START_TEST(a_refused_watch_replaces_the_watches_of_a_failed_transaction)
 {
     SEND("WATCH d");
@@ -256,6 +270,8 @@ START_TEST(without_appends_several_keys_are_checked_at_their_leaders)
 }
 END_TEST
 
+/* The watch stays after the error. A reply with only `first` says that all events below it are
+ * deleted. */
 START_TEST(a_check_of_watches_sees_a_deletion_and_may_fail_or_be_left)
 {
     SEND("WATCH a");

@@ -1,5 +1,7 @@
-/* Tests how netd carries out EPSCAN with a filter. The test plays the client and the one bucket.
- * netd goes on through chunks without matches until it has enough events, but replies after about a
+/* Tests how netd, the process that serves clients, carries out EPSCAN with a filter. That command
+ * reads a partition's events in a range of sequence numbers, and MATCH selects streams by a
+ * pattern. The test plays the client and the one bucket, the process that stores the events. netd
+ * goes on through chunks without matches until it has enough events, but replies after about a
  * second in any case. It refuses the reply of an older bucket that ignores the filter, which would
  * show a user the events of others. */
 #include <uv.h>
@@ -112,6 +114,8 @@ static void expect(const char *text)
     ck_assert_msg(strncmp(got, text, strlen(text)) == 0, "%s", got);
 }
 
+/* Later chunks carry the first one's watermark, the partition's length then, so that the scan ends
+ * there. */
 START_TEST(it_goes_on_until_enough_have_passed)
 {
     scan();

@@ -1,13 +1,19 @@
-/* Tests two decisions of netd about the cluster's *data format*, with a stub for the other two
- * nodes.
+/* Tests two decisions of netd, the process that serves clients, about the cluster's *data format*,
+ * with a stub for the other two nodes.
  *
  * A command that stores something that older versions can't read waits until the format has been
  * raised in the data directory of every live node. It is refused unless all nodes know that format.
  *
  * Positions (the global order) need such a format too. netd raises it by itself only for a new
  * store, so that an upgraded one can still be downgraded. To tell them apart, it asks all buckets
- * for their *heads* in a *round*, which shows whether they are empty. Appends wait for up to 3
- * s. */
+ * (shards) for their *heads* in a *round*, which shows whether they are empty. Appends wait for up
+ * to 3 s.
+ *
+ * A node's `knows` is the newest format that its program reads, `format` that of its directory, and
+ * a `boot` of 0 means that it was never heard. The supervisor process records the format in
+ * meta.json: formats_take_question returns what netd asks it for, and formats_on_raised is its
+ * answer. News tells waiting commands to try again. `had_log` means that the disk wasn't empty at
+ * the start, and positions_admit_append returns false while an append must wait. */
 #include "netd/cluster/positions.h"
 
 #include "common/data_format.h"
@@ -215,6 +221,7 @@ static void end(void)
     config_release(&config);
 }
 
+/* Tells whether the router gives an append a position. */
 static bool proposes(void)
 {
     struct call call = {.msg = {.tag = TAG_append_req, .u.append_req.count = 1}};
@@ -250,8 +257,9 @@ START_TEST(a_new_single_node_asks_no_bucket)
 }
 END_TEST
 
-/* Appends that wait in vain for a node or a leader don't make the cluster count as an upgraded
- * one. */
+/* Appends that wait in vain for a node or a leader don't make the cluster count as an upgraded one.
+ * After the wait, an append is refused if its bucket has never had a leader, which router_hint
+ * reports. A failed round is repeated after 250 ms. */
 START_TEST(a_new_cluster_begins_when_it_is_complete)
 {
     nodes[2].boot = 0;
@@ -311,7 +319,8 @@ START_TEST(nothing_waits_for_a_store_that_is_likely_old)
 }
 END_TEST
 
-/* Node 2 never records the new format. */
+/* Node 2 never records the new format. A position that netd learns shows that some node has found
+ * the format ready. */
 START_TEST(a_format_that_another_node_has_raised_holds_appends_briefly)
 {
     begin(true);

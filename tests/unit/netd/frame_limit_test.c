@@ -1,7 +1,8 @@
-/* Tests the limit on the frames (batches) of appends that netd has in flight to all buckets. The
- * limit is low, unless one frame for each CPU (the high limit) proves to give appends a lower
- * latency. The limit that isn't in use gets a trial each second, which takes about 5% of the
- * time. */
+/* Tests the limit on the frames (batches) of appends that netd, the process that serves clients,
+ * has in flight to all buckets (shards). The limit is low (2), unless one frame for each CPU (the
+ * high limit) proves to give appends a latency that is at least 10% lower. The limit that isn't in
+ * use gets a trial each second, which takes 50 ms, or 5% of the time. A counter from 0 to 3 follows
+ * the high limit's wins and losses, and the choice changes only at its ends. */
 #include "netd/routing/frame_limit.h"
 #include "tests/unit/run.h"
 
@@ -77,6 +78,7 @@ START_TEST(one_odd_trial_changes_nothing)
 }
 END_TEST
 
+/* A trial needs 50 appends, and has 25 here. */
 START_TEST(few_appends_prove_nothing)
 {
     struct machine machine = machine_of(PROCESSORS);

@@ -1,7 +1,13 @@
 /* Tests the wait queue (*line*) of a node's consumers that block on one group: an event wakes one
- * of them, many events wake many, and none is forgotten. A bucket that had nothing sends *news*
- * when it has events again. That wakes the first waiter, who *asks* that bucket. News that no
- * waiter is free for is *passed* back to the bucket's leader. All news here comes from bucket 2. */
+ * of them, many events wake many, and none is forgotten. A group's events lie in several buckets
+ * (shards). A bucket that had nothing promises (`will_wake`) to send *news* when it has events
+ * again. That wakes the first waiter, who *asks* that bucket. News that no waiter is free for is
+ * *passed* back to the bucket's leader. All news here comes from bucket 2.
+ *
+ * waiter_pick returns the next bucket that is worth asking, and waiter_note takes a reply, or NULL
+ * for a failure. A reply with `more` wakes two further waiters. A bucket is asked again after 60 s
+ * if it has promised news, and after about 50 ms if it hasn't. A line outlives its last waiter by
+ * 10 s. lines_tick gets the time in ms. */
 #include "netd/subscriptions/line.h"
 
 #include "proto/groups.h"

@@ -1,7 +1,9 @@
 /* Tests which settings two nodes must share to connect: the numbers that decide where an event
  * lies, a data format that both know, and the store's *generation*, which a restore changes. The
  * tests also pin the messages that tell the operator which node to fix. `knows` is the newest
- * format that a node can read, and `format` is that of its data. */
+ * format that a node can read, and `format` is that of its data. Of two nodes that differ, the one
+ * without data (`has_data`) is the one to fix. A `log_id` of zero means that a node has no
+ * generation yet. */
 #include "netd/peers/settings.h"
 
 #include "common/assert.h"
@@ -49,6 +51,7 @@ START_TEST(numbers_that_differ_are_named)
 }
 END_TEST
 
+/* A program that knows only format 1 is "deaf": too old to be told why it is refused. */
 START_TEST(an_old_program_is_told_what_to_do)
 {
     struct peer_settings old = usual, first = usual;
@@ -67,7 +70,8 @@ START_TEST(an_old_program_is_told_what_to_do)
 }
 END_TEST
 
-/* Only a node that tells no generation fits both. */
+/* Only a node that tells no generation fits both. peer_settings_are_restored is true for a node of
+ * the initial generation, 0, that meets a restored store into which it would fit. */
 START_TEST(a_restored_store_is_another_one)
 {
     struct peer_settings old = usual;

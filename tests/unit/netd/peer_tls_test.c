@@ -62,6 +62,7 @@ static void pass(struct end *from, struct end *to, size_t piece)
     buf_release(&bytes);
 }
 
+/* Dials `node`, with the present secret (0) or the old one (1), and runs the handshake. */
 static void shake_hands(uint32_t node, unsigned secret, size_t piece)
 {
     peer_tls_free(dialler.tls);
@@ -135,7 +136,8 @@ START_TEST(strangers_are_refused)
 }
 END_TEST
 
-/* Node 1 may also ask itself, by an address that it doesn't know to be its own. */
+/* Node 1 may also ask itself, by an address that it doesn't know to be its own. PEER_WHO asks the
+ * listener for its number. */
 START_TEST(a_node_tells_who_it_is_only_to_those_with_the_secret)
 {
     const bool has_secret = _i < 2;
@@ -153,6 +155,7 @@ END_TEST
 
 static char overheard[80];
 
+/* Offers the overheard identity with a wrong key. 0x1301 is TLS_AES_128_GCM_SHA256. */
 static int use_overheard(SSL *ssl, const EVP_MD *digest, const unsigned char **ret_identity,
                          size_t *ret_len, SSL_SESSION **ret_session)
 {
@@ -264,7 +267,8 @@ START_TEST(noise_opens_nothing)
 }
 END_TEST
 
-/* A stranger sends a first message of 100 KiB, which TLS allows, piece by piece. */
+/* A stranger sends a first message of 100 KiB, which TLS allows, piece by piece. A handshake may
+ * have 16 KiB, so the second record of 16,000 bytes is refused. */
 START_TEST(a_stranger_may_not_go_on_for_ever)
 {
     start(&listener, SECRET, "c", 1);
@@ -308,6 +312,7 @@ START_TEST(an_old_secret_is_believed_too)
 }
 END_TEST
 
+/* The dialler's key may encrypt 50,000 bytes here. A key update shows as an extra record. */
 START_TEST(a_key_is_renewed_before_it_is_worn_out)
 {
     dialler.keys = peer_tls_keys_new(span_str(SECRET), span_str(""), span_str("c"), 0, 50000);

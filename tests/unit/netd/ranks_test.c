@@ -1,7 +1,12 @@
 /* Tests the *ranks* by which nodes are chosen for placement, in virtual time. A node is *silent*,
  * so that its replicas move, once it has been unreachable for SILENT_MS. All nodes should agree on
- * that, so they gossip their counts of silence, and each takes the longest. But no node counts as
- * silent for longer than it has been unheard locally. */
+ * that, so they gossip their counts of silence, and each takes the longest. But a node that was
+ * heard locally counts as silent for no longer than since then. A node counts silence only while it
+ * hears a majority, and its ticks are at most a second apart.
+ *
+ * A node that should hold replicas is RANK_WANTED. One that the roster (membership list) has as
+ * removed is RANK_REMOVED while it is heard, and then RANK_GONE. ranks_update returns whether a
+ * rank has changed. netd is the process that gossips. */
 #include "netd/cluster/ranks.h"
 #include "proto/messages.h"
 #include "tests/unit/run.h"
@@ -157,6 +162,7 @@ START_TEST(a_removed_node_is_never_silent_and_is_not_told_of)
 }
 END_TEST
 
+/* 0xc1 is invalid in MessagePack. A silent_ms_max of 0 turns the rule off. */
 START_TEST(records_of_no_node_are_passed_over)
 {
     struct world world;

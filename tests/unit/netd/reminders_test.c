@@ -1,7 +1,8 @@
 /* Tests the timers of subscriptions, in virtual time. A reminder's callback returns its cost: how
  * many sources (streams, partitions or keys) it has looked at. Within the budget of sources per
  * second, each reminder rings once a second. Beyond it, all ring equally less often. A punctual
- * reminder ignores the budget. */
+ * reminder, which retries what has failed, ignores the budget. It rings REMINDER_MS (a second)
+ * after it was first set, however often it is set again. */
 #include "netd/subscriptions/reminders.h"
 
 #include "tests/unit/run.h"

@@ -3,8 +3,15 @@
  *
  * The users are in Redis's ACL syntax: ~ allows reading and writing a pattern, %R~ and %W~ one of
  * them. The keys $all, $partition-N, $ce-CATEGORY and $et-TYPE stand for the events of many
- * streams. The client has no socket, and no command here reaches a bucket. Only streams that match
- * own* may be deleted from. */
+ * streams. The client has no socket, and no command here reaches the storage. Only streams that
+ * match own* may be deleted from.
+ *
+ * {a} is the partition key of stream a, and own{t} a stream under the key {t}. EPSEQ, EPSCAN, EPSUB
+ * and EQUERY read a partition, and need its $partition-N, or else only MATCH patterns that are the
+ * user's own. ECOMMIT appends (EVENT) under guards: EXPECT needs any access to its stream, INTACT
+ * that or read access to the partition, UNLESS is checked like EQUERY, and ACK needs write access.
+ * The token of INTACT ends with its partition in hex. The streams a, c and d are in the partitions
+ * 28, 24 and 2. */
 #include <stdio.h>
 
 #include "common/operator_key.h"
@@ -230,6 +237,7 @@ START_TEST(a_command_needs_its_rule_unless_it_logs_in)
 }
 END_TEST
 
+/* The numbers are the counts of arguments and of partitions. */
 START_TEST(a_word_behind_the_arguments_is_no_subcommand)
 {
     const struct resp_arg words[] = {{.value = span_str("CLIENT")}, {.value = span_str("LIST")}};
@@ -271,6 +279,8 @@ END_TEST
 static const struct {
     const char *user, *command, *reason, *logged;
 } need_cases[] = {
+    /* A command that does another's work needs that one's permission too, unless a rule names
+     * ECOMMIT itself. DELETIONS is an option only where it isn't the value of another. */
     {"copier", "EAPPEND own E COMMAND_HASH 1", NULL, NULL},
     {"shop", "EAPPEND own E PAYLOAD COMMAND_HASH", NULL, NULL},
     {"shop", "EAPPEND own E COMMAND_HASH 1",

@@ -1,12 +1,18 @@
-/* Tests what the router does with an append whose conditions are too *far*. A condition holds if no
- * event after a position matches its query, and the leader replies ERR_FAR if that search exceeds
- * its budget. The router then runs the queries as ordinary reads, moves each `after` up to what it
- * has read, and sends the append again. Only the leader decides, even if the read has found a
+/* Tests what the router, which sends a node's requests to the buckets (Raft groups), does with an
+ * append whose conditions are too *far*. A condition holds if no event after a position, a number
+ * in the global order, matches its query, and the leader replies ERR_FAR if that search exceeds its
+ * budget. The router then runs the queries as ordinary reads, and sends the append again. Without a
+ * match, a condition's `after` moves up to what was read, and `was_read` gives the leader a larger
+ * budget for the rest. With a match, `after` moves to just below it, `match` is its sequence number
+ * plus 1, and later conditions stay unread. Only the leader decides, even if the read has found a
  * match.
  *
  * The test plays the three remote replicas of one bucket. world_next_of takes the router's next
  * message, world_stored and world_refuse answer it, and world_pass lets ms pass. Calls expire after
- * 30 s. */
+ * 30 s.
+ *
+ * An append is a retry (APPEND_RETRY) once a copy's outcome is unknown. From then on, an error that
+ * only says that this copy wasn't stored reaches the caller as ERR_TIMEOUT, "outcome unknown". */
 #include "tests/unit/netd/router_world.h"
 #include "tests/unit/run.h"
 
@@ -35,6 +41,9 @@ static const struct sent *next_of(enum msg_tag tag)
     return world_next_of(tag);
 }
 
+/* world_submit builds and submits a plain append to partition 5, so it is cancelled and submitted
+ * again with conditions. `drawn_after` is a position that the bucket had reached before the first
+ * copy was sent, above which it looks for duplicates. */
 static const struct sent *send_with_conditions(struct test_call *append, unsigned count)
 {
     for (unsigned i = 0; i < count; i++)
@@ -61,7 +70,9 @@ static const struct sent *next_read(void)
     return next_of(TAG_scan_partition_req);
 }
 
-/* Asserts that the read goes on after this position, and answers it. */
+/* Asserts that the read goes on after this position, and answers it. The read must `need` the
+ * refusal's watermark, the partition's length at the leader, so that a follower waits until it has
+ * as much. */
 static void answer_read(const struct sent *sent, uint64_t after, struct msg_events_reply reply)
 {
     const struct msg_scan_partition_req *req = &sent->msg.u.scan_partition_req;
@@ -82,6 +93,8 @@ static void ck_condition(struct span *list, struct rec_condition expected)
     ck_assert_uint_eq(condition.match, expected.match);
 }
 
+/* Appends are numbered from 0 within an epoch, so the second copy is number 2, after the other
+ * append. Its proposed position is new, too. */
 START_TEST(it_is_sent_again_behind_what_was_read_and_others_go_on_meanwhile)
 {
     struct test_call append, other;
@@ -135,7 +148,8 @@ START_TEST(a_match_is_left_to_the_leader_who_may_find_it_erased)
 }
 END_TEST
 
-/* Sends an append whose first copy has an unknown outcome, and returns its second copy. */
+/* Sends an append whose first copy has an unknown outcome, and returns its second copy. The refusal
+ * names another leader, by its node + 1, in term 2. */
 static const struct sent *send_twice(struct test_call *append)
 {
     const struct sent *lost = send_with_conditions(append, 1);
@@ -143,6 +157,8 @@ static const struct sent *send_twice(struct test_call *append)
     return next_of(TAG_append_req);
 }
 
+/* The bucket reports a higher position, but `drawn_after` must stay, since the first copy may lie
+ * below that. ERR_HELD says that a key is locked. */
 START_TEST(a_retry_stays_one)
 {
     struct test_call append;
@@ -171,6 +187,7 @@ START_TEST(at_the_deadline_it_gives_advice_unless_a_copy_may_be_stored)
 }
 END_TEST
 
+/* Each of the three replicas is asked once. */
 START_TEST(what_no_replica_can_read_is_no_proof)
 {
     struct test_call append;

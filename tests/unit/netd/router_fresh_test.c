@@ -1,11 +1,13 @@
-/* Tests how the router makes reads as fresh as their consistency asks. A read gets a `need`: the
- * watermark (next sequence) that a replica must have before it answers. CONSISTENCY_NODE needs this
- * netd's last write to the stream. A linearizable read needs the watermark that the leader reports
- * to a *question* that was sent after the read had arrived; reads share these, in rounds.
+/* Tests how the router in netd, which sends a node's requests to the buckets (Raft groups), makes
+ * reads as fresh as their consistency asks. A read gets a `need`: the watermark (next sequence)
+ * that a replica must have before it answers. CONSISTENCY_NODE needs this netd's last write to the
+ * stream. A linearizable read needs the watermark that the leader reports to a *question* that was
+ * sent after the read had arrived; reads share these, in rounds.
  *
  * A write is *recent* for RECENT_MS, after which every replica that is in sync has it. A new netd
  * counts its own start as a write of everything. The test plays the three remote replicas of one
- * bucket: world_next_of takes the router's next message, and world_pass lets ms pass. */
+ * bucket: world_next_of takes the router's next message, and world_pass lets ms pass. ERR_NOT_READY
+ * is the reply of a replica that can't meet a need. */
 #include <stdio.h>
 
 #include "tests/unit/netd/router_world.h"
@@ -76,12 +78,15 @@ static uint64_t next_need(void)
     return world_next_of(TAG_version_req)->msg.u.version_req.need;
 }
 
+/* Lets all writes so far, and netd's start, cease to be recent. */
 static void grow_old(void)
 {
     world_pass(TICK_MS);
     world_pass(RECENT_MS);
 }
 
+/* Later reads of the partition get at least an earlier read's need, or they could overtake it, and
+ * a connection would see time go back. */
 START_TEST(only_reads_of_the_written_stream_wait_and_those_behind_them)
 {
     struct test_call reads[3];
@@ -96,6 +101,7 @@ START_TEST(only_reads_of_the_written_stream_wait_and_those_behind_them)
 }
 END_TEST
 
+/* Writes are noted in a hash table of 8192 cells, in which a collision only raises a need. */
 START_TEST(write_is_still_needed_after_its_cell_went_to_other_streams)
 {
     struct test_call read;
@@ -173,7 +179,8 @@ START_TEST(linearizable_reads_share_the_next_round_not_the_one_under_way)
 }
 END_TEST
 
-/* A follower may have the watermark, and still lack the prepare. Each replica leads once. */
+/* `held` means that the leader has prepared a two-phase commit. A follower may have the watermark,
+ * and still lack that prepare. Each replica leads once. */
 START_TEST(linearizable_read_goes_to_the_leader_while_it_has_prepared_parts)
 {
     struct test_call read;
@@ -203,6 +210,8 @@ START_TEST(linearizable_read_fails_without_a_quorum)
 }
 END_TEST
 
+/* A list of streams spans all partitions, and has no `need`. So it goes to the replica that has
+ * answered the last question as the leader. */
 START_TEST(list_goes_to_the_leader_while_a_write_is_recent)
 {
     struct test_call lists[3];

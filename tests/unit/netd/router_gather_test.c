@@ -1,8 +1,10 @@
-/* Tests how the router *gathers* a frame (batch) of appends, so that they share a sync. After a
- * frame is answered, the next one waits for up to 0.1 ms until the same clients have sent again, if
- * they are at most eight. After a wait in vain, the next 1, 3, 7 and up to 255 frames leave at
- * once. The test plays the bucket's replicas. world_turn runs one event-loop iteration, so many
- * microseconds after the last, and world_flush runs them until no frame waits. */
+/* Tests how the router, which sends a node's requests to a bucket (a Raft group), *gathers* a frame
+ * (batch) of appends, so that they share a sync. After a frame is answered, the next one waits for
+ * up to 0.1 ms until the same clients have sent again, if they are at most eight. After a wait in
+ * vain, the next 1, 3, 7 and up to 255 frames leave at once, and each wait that pays off halves
+ * that number. One frame is in flight at a time. The test plays the bucket's replicas. world_turn
+ * runs one event-loop iteration, so many microseconds after the last, and world_flush runs them
+ * until no frame waits. */
 #include "tests/unit/netd/router_world.h"
 #include "tests/unit/run.h"
 
@@ -183,6 +185,7 @@ START_TEST(many_clients_are_not_waited_for)
 }
 END_TEST
 
+/* ERR_ORDER means that the leader got them out of order, so the router sends them again itself. */
 START_TEST(refused_appends_do_not_wait)
 {
     world_forget();

@@ -1,8 +1,10 @@
-/* Tests the router's calls while a bucket's replicas change: unanswered calls go to the successor
- * of a replica that has gone, subscriptions (*follows*) move with the bucket, and reads prefer the
- * node's zone. The test plays the remote replicas of one bucket, at first three. world_next_of
- * takes the router's next message, and world_pass lets ms pass. router_hint names the leader by its
- * node + 1. */
+/* Tests the calls of the router, which sends a node's requests to a bucket (a Raft group), while
+ * that bucket's replicas change: unanswered calls go to the successor of a replica that has gone,
+ * subscriptions (*follows*) move with the bucket, and reads prefer the node's zone. The test plays
+ * the remote replicas of one bucket, at first three. world_next_of takes the router's next message,
+ * and world_pass lets ms pass. router_hint names the leader by its node + 1. A sequence_req is a
+ * small read, which world_number answers. world.ups and world.losts count how often the router has
+ * reported the bucket as up, and as lost. */
 #include "tests/unit/netd/router_world.h"
 #include "tests/unit/run.h"
 
@@ -39,6 +41,7 @@ START_TEST(what_a_replica_that_has_gone_owes_is_asked_of_its_successor)
 }
 END_TEST
 
+/* More nodes come and go than the router has room for, and only subscriptions are cancelled. */
 START_TEST(a_replica_that_stays_is_not_asked_again)
 {
     struct test_call append;
@@ -75,7 +78,7 @@ START_TEST(subscriptions_follow_the_bucket)
 END_TEST
 
 /* The supervisor reports a bucket as down if it doesn't run on its node. In case 0 another node is
- * heard soon, and in case 1 none is. */
+ * heard soon, and in case 1 none is. For 3 s after a start, that is no reason to fail a call. */
 START_TEST(after_a_start_the_nodes_of_a_bucket_are_waited_for)
 {
     struct test_call append;

@@ -1,12 +1,15 @@
-/* Tests the router's part in the global order. It *proposes* a position for each append, from a
- * clock that needs a majority of the nodes' times, and learns from each bucket's `reached`. A
- * *close* asks a leader to promise that it stores nothing more up to a position, so it must wait
- * for the appends that were proposed up to there. Ordered scans and subscriptions concern a whole
- * bucket.
+/* Tests the part that the router in netd, which sends a node's requests to the buckets (Raft
+ * groups), has in the global order of events. It *proposes* a position, about the time in
+ * nanoseconds, for each append, from a clock that needs a majority of the nodes' times, and learns
+ * from each bucket's `reached`, its highest position. A *close* asks a leader to promise that it
+ * stores nothing more up to a position, so it must wait for the appends that were proposed up to
+ * there. Ordered scans and subscriptions concern a whole bucket.
  *
  * The test plays the three remote replicas of one bucket, and the wall clock stands at
  * WORLD_WALL_NS. world_next_of takes the router's next message, and world_pass lets ms pass. The
- * last argument of world_submit is a partition, or a close's position. */
+ * last argument of world_submit is a partition, or a close's position. world_refuse names a leader
+ * by its node + 1, and a term. world_setup_young(3) starts a netd that reaches all replicas, and
+ * has heard no clock. router_has_room tells whether it takes appends. */
 #include "tests/unit/netd/router_world.h"
 #include "tests/unit/run.h"
 
@@ -98,6 +101,7 @@ START_TEST(a_close_finds_the_leader)
 }
 END_TEST
 
+/* Replicas that are unreachable for 2 s count as a lost quorum. */
 START_TEST(a_close_behind_an_unanswered_append_fails_without_a_quorum)
 {
     struct test_call append, close;
@@ -111,6 +115,8 @@ START_TEST(a_close_behind_an_unanswered_append_fails_without_a_quorum)
 }
 END_TEST
 
+/* The credit allows 8 scans in flight at first. `gentle` asks the replica to let appends go
+ * first. */
 START_TEST(ordered_scans_have_the_credit_of_scans_and_give_way_to_appends)
 {
     static struct test_call scans[9];
@@ -157,6 +163,8 @@ END_TEST
 
 enum ending { BUCKET_TELLS, BUCKET_IS_DOWN, TIME_IS_UP, ENDINGS };
 
+/* A new netd waits up to 2 s for its local bucket's `reached`, or for word that the bucket is
+ * down. */
 START_TEST(a_new_netd_holds_appends_until_its_clock_is_set)
 {
     const struct msg told = reached(0);
@@ -187,6 +195,8 @@ static void restart_unheard(void)
     router_begin_positions(world.router);
 }
 
+/* router_on_leading says that some bucket has a leader. After those 2 s, the clocks that were heard
+ * then suffice. */
 START_TEST(an_append_leaves_only_with_the_time)
 {
     struct test_call first, second;

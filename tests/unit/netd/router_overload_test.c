@@ -1,11 +1,16 @@
-/* Tests what the router does with slow replicas, and with more calls than they can take. It waits
- * for a replica that shows signs of life, and asks slow ones last. The *credit* (scans in flight)
- * and the size of a *frame* (batch of appends) follow the latency. Queued calls are shed with
- * ERR_BUSY, sooner if clients give up, but an append that may be stored always fails with
- * ERR_TIMEOUT.
+/* Tests what the router, which sends a node's requests to a bucket (a Raft group), does with slow
+ * replicas, and with more calls than they can take. It waits for a replica that shows signs of
+ * life, and asks slow ones last. The *credit* (scans in flight) and the size of a *frame* (batch of
+ * appends) follow the latency. Queued calls are shed with ERR_BUSY, sooner if clients give up, but
+ * an append that may be stored always fails with ERR_TIMEOUT.
  *
  * The test plays the three remote replicas of one bucket. world_next_of takes the router's next
- * message, and world_pass lets ms pass. Calls expire after 30 s. */
+ * message, and world_pass lets ms pass. Calls expire after 30 s.
+ *
+ * A replica without a reply for 1.5 s counts as silent, and its calls go to another. A follower's
+ * word that it hears the leader extends that for 2.5 s. Leaders are named by their node + 1. A
+ * call's `demand` says whether its client has given up (NONE), or waits without a pipeline
+ * (ALONE). */
 #include "netd/routing/internal.h"
 #include "tests/unit/netd/router_world.h"
 #include "tests/unit/run.h"
@@ -36,6 +41,7 @@ static unsigned count_in_flight(void)
     return count;
 }
 
+/* Replies with about this many bytes, which the router doesn't parse. */
 static void answer_scan(const struct sent *scan, size_t bytes)
 {
     static const uint8_t junk[SCAN_CHUNK_BYTES];
@@ -104,6 +110,8 @@ START_TEST(a_slow_replica_is_asked_last)
 }
 END_TEST
 
+/* Each reply within 200 ms adds a scan, and one after 400 ms takes its size off. One read is always
+ * allowed. */
 START_TEST(quick_replies_raise_the_credit_and_large_late_ones_lower_it)
 {
     send_scans();
@@ -119,6 +127,8 @@ START_TEST(quick_replies_raise_the_credit_and_large_late_ones_lower_it)
 }
 END_TEST
 
+/* A close_req asks the leader to promise that it stores nothing more up to a position in the global
+ * order. */
 START_TEST(a_promise_passes_the_reads_that_wait)
 {
     struct test_call close;
@@ -159,6 +169,7 @@ static enum demand is_unwanted(struct call *call)
     return DEMAND_NONE;
 }
 
+/* A queue is long when its oldest append has waited for a second. */
 START_TEST(an_append_that_nobody_waits_for_is_dropped_only_from_a_long_queue)
 {
     static struct test_call appends[4];
@@ -181,6 +192,7 @@ END_TEST
 enum { APPENDS = 200, APPEND_BYTES = 1000 };
 static struct test_call many[APPENDS];
 
+/* world_submit has counted 100 bytes for each, which this corrects. */
 static void submit_many(void)
 {
     for (unsigned i = 0; i < APPENDS; i++) {
@@ -202,6 +214,7 @@ static unsigned answer_frame_after(uint64_t ms)
     return count;
 }
 
+/* The first frame has 64 KiB. The next is sized to take 300 ms, and grows at most fourfold. */
 START_TEST(frames_shrink_while_they_are_slow_and_grow_again)
 {
     submit_many();
@@ -212,6 +225,7 @@ START_TEST(frames_shrink_while_they_are_slow_and_grow_again)
 }
 END_TEST
 
+/* The duration of a frame of the minimum size counts as a fixed cost. */
 START_TEST(the_time_of_a_slow_disk_does_not_keep_frames_small)
 {
     struct window window = {0};
@@ -240,6 +254,7 @@ START_TEST(where_writers_give_up_appends_are_refused_sooner_but_not_out_of_a_pip
 }
 END_TEST
 
+/* A replica that lags is asked last for 3 s. */
 START_TEST(a_replica_that_keeps_a_read_in_vain_is_asked_last_for_a_while)
 {
     static struct test_call reads[3];

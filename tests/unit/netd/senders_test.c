@@ -1,7 +1,8 @@
-/* Tests the threads that help netd send to its clients, on real socket pairs, with and without TLS.
- * Each client gets its own bytes in their order, whichever thread sends them, and no thread touches
- * anything once senders_send has returned. The tests are meant for ThreadSanitizer, but also hold
- * without it. */
+/* Tests the threads that help netd, the process that serves clients, send to them, on real socket
+ * pairs, with and without TLS. Each client gets its own bytes in their order, whichever thread
+ * sends them, and no thread touches anything once senders_send has returned, which only
+ * ThreadSanitizer checks. A machine with at most two CPUs gets no helper threads, and others up to
+ * three. */
 
 #include <errno.h>
 #include <openssl/pem.h>
@@ -263,6 +264,7 @@ START_TEST(all_send_at_the_same_time)
 }
 END_TEST
 
+/* Each thread, netd's own included, needs four outputs, so the first helper wakes at eight. */
 START_TEST(few_outputs_need_no_thread)
 {
     struct senders *senders = senders_new(PARTS);

@@ -1,6 +1,9 @@
 /* Tests the advice (*notes*) that `sierradb cluster status` gives if the number of buckets fits
- * that of the nodes poorly, or if replicas or leaders are spread unevenly. Each row has a cluster's
- * numbers and the exact text, which is empty if there is no advice. */
+ * that of the nodes poorly, or if replicas or leaders are spread unevenly. A bucket is a Raft group
+ * with one log, and holds whole partitions. From three nodes on, each should lead one, and more
+ * than four for each node are many. The advice is the next power of two that fits, at most eight
+ * times the present count and no more than the partitions. Each row has a cluster's numbers and the
+ * exact text, which is empty if there is no advice. */
 #include "netd/cluster/size_notes.h"
 
 #include "tests/unit/run.h"
@@ -61,6 +64,8 @@ static const struct {
      "nodes hold between 1 and 9 replicas" REBALANCE ", and gives each bucket 3 replicas"},
 };
 
+/* The shares are those of the default placement, and are uneven if two nodes differ by more than
+ * one. The second call adds nothing, because the membership list asks for an even placement. */
 START_TEST(uneven_shares_get_a_note_until_the_list_is_even)
 {
     struct cluster_view view;

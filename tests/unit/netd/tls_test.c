@@ -1,7 +1,8 @@
-/* Tests netd's TLS for clients against a real OpenSSL client, on socket pairs: what one client may
- * cost in time and memory, that all bytes arrive however they are fragmented, and which
- * certificates are served. Each test starts with a valid key and certificate in a temporary folder.
- * The server looks for changed files once a second, which tick() simulates. */
+/* Tests the TLS of netd, the process that serves clients, against a real OpenSSL client, on socket
+ * pairs: what one client may cost in time and memory, that all bytes arrive however they are
+ * fragmented, and which certificates are served. Each test starts with a valid key and certificate
+ * in a temporary folder. The server looks for changed files once a second, which tick()
+ * simulates. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -155,6 +156,7 @@ static void close_pair(struct pair *pair)
 
 /* --- What one client may cost --- */
 
+/* Records without data, such as key updates, must not keep the event loop in one read. */
 START_TEST(one_read_takes_one_record)
 {
     struct pair pair;
@@ -178,6 +180,8 @@ START_TEST(one_read_takes_one_record)
 }
 END_TEST
 
+/* The bound is less than a connection would take that kept OpenSSL's two record buffers of 16
+ * KiB. */
 START_TEST(an_idle_connection_gives_its_buffers_back)
 {
     enum { PAIRS = 100 };
@@ -205,6 +209,8 @@ START_TEST(an_idle_connection_gives_its_buffers_back)
 }
 END_TEST
 
+/* The server prefers the cheap groups, takes P-384 only if it must, refuses costlier ones, and lets
+ * no session be resumed. */
 START_TEST(handshakes_are_cheap_and_leave_nothing)
 {
     struct pair pair;
@@ -376,7 +382,8 @@ START_TEST(keys_may_change_while_the_socket_is_full)
 }
 END_TEST
 
-/* Some versions of OpenSSL reply to each request, others only before the next data. */
+/* Some versions of OpenSSL reply to each request, others only before the next data. The server's
+ * backlog is limited to 128 KiB. */
 START_TEST(unread_replies_to_key_updates_have_a_bound)
 {
     struct pair pair;
@@ -520,6 +527,7 @@ static void expect_refusal(const char *part)
     buf_release(&error);
 }
 
+/* A key may be readable by its group, but not by others. */
 START_TEST(what_is_wrong_with_the_files)
 {
     struct buf error = {0};

@@ -1,8 +1,8 @@
 /* Tests a connection's watched streams (WATCH): what they remember, for which transaction, and how
- * much memory they take. A watch has a stream's `length`, and whether its events are `gone`. A
- * stream whose WATCH failed is *missed*, and is remembered approximately, with false positives
- * only. After a failed EXEC, the watches stay for a repeat of the same commands. `arrivals` counts
- * the memory of all clients. */
+ * much memory they take. A watch has a stream's partition key and name, its `length`, and whether
+ * its events are `gone` (all deleted). A stream whose WATCH failed is *missed*, and is remembered
+ * approximately, with false positives only. After a failed EXEC, the watches stay for a repeat of
+ * the same commands. `arrivals` counts the memory of all clients. */
 
 #include <stdio.h>
 
@@ -55,6 +55,7 @@ static uint32_t watches_of_exec(void)
     return watches_count(&transaction.watches);
 }
 
+/* A shorter stream is older, and at one length the state before the deletion. */
 START_TEST(the_oldest_state_of_a_stream_counts)
 {
     watch(&key, "a", 5, true);
@@ -106,6 +107,8 @@ START_TEST(watches_stay_for_the_same_commands)
 }
 END_TEST
 
+/* The node gives a transaction up when it needs the memory, so the commands can't be compared. A
+ * new WATCH (run 1) forgets the kept watches. */
 START_TEST(watches_stay_for_any_commands_if_the_node_gave_those_up)
 {
     watch(&key, "a", 1, false);
@@ -132,6 +135,8 @@ START_TEST(watches_end_with_a_transaction_that_the_client_got_wrong)
 }
 END_TEST
 
+/* arrivals_may_watch gets the bytes that a client's watches take, and those that it adds. At the
+ * bound, a client may still have ARRIVAL_WATCHED_SMALL_BYTES. */
 START_TEST(a_few_watches_are_always_allowed)
 {
     arrivals_watch(&arrivals, ARRIVALS_WATCHED_BYTES_MAX - 1);

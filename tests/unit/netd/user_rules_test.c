@@ -53,6 +53,8 @@ START_TEST(later_rules_override_earlier_ones)
 }
 END_TEST
 
+/* `operator` is the user of the node's own command line. The last case has 63 hex digits, and its
+ * message ends with "them". "!~" is a valid name. */
 START_TEST(a_wrong_line_is_refused_with_its_reason)
 {
     static const char *const cases[][2] = {

@@ -3,7 +3,8 @@
  * permissions themselves are compared with redis-server's in tests/wire/security/test_users.py.
  *
  * An *act* is a command or a subcommand. A login's `mark` identifies the password that it has used.
- * Unless the file has the user `default`, it is added with the password "common". */
+ * Unless the file has the user `default`, parse adds it with the password "common" and all
+ * permissions (`may_all`). An access of 0 in user_may_key means any. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -104,6 +105,8 @@ START_TEST(errors_name_what_an_editor_has_done)
 }
 END_TEST
 
+/* Keys that begin with $ stand for the events of many streams. Only `*`, or a pattern that begins
+ * with a literal $, opens them. */
 START_TEST(keys_of_the_server_need_a_pattern_of_their_own)
 {
     static const struct {
@@ -192,6 +195,8 @@ static const char *warnings_of(const char *text)
     return (char *)error.ptr;
 }
 
+/* Commands that begin with E are this server's own, and some do what a Redis command does. A rule
+ * that denies only one of those gets a warning, unless another rule allows the others by name. */
 START_TEST(what_is_denied_under_one_name_only_is_named)
 {
     static const struct {
@@ -416,6 +421,8 @@ START_TEST(any_text_is_taken_or_refused)
 }
 END_TEST
 
+/* The table has REFUSALS_MAX entries, one for each user and address, and counts further refusals in
+ * its last. */
 START_TEST(refusals_are_logged_once_a_minute)
 {
     struct refusals *refusals = calloc(1, sizeof *refusals);

@@ -1,5 +1,7 @@
-/* Tests the advice (*notes*) that `sierradb cluster status` gives on zones, for one bucket: which
- * nodes keep zones from counting, and the loss of which zone would cost the quorum. */
+/* Tests the advice (*notes*) that `sierradb cluster status` gives on zones, for one bucket (Raft
+ * group): which nodes keep zones from counting, and the loss of which zone would cost the quorum,
+ * because it has at least half of the voters. The notes are those of node 0, which is configured
+ * with zone a. cluster.leader_zone names the zone that should lead. */
 #include "netd/cluster/zone_notes.h"
 #include "tests/unit/run.h"
 

@@ -33,6 +33,8 @@ static void configure(struct config *config, const char *key, const char *value)
     ck_assert_int_eq(config_finish(config, &error), ERR_OK);
 }
 
+/* The numbers are recorded from the product's formula: the larger of what the supervisor needs for
+ * its buckets (shards) and peers, and what one bucket's process needs for its threads. */
 START_TEST(too_few_files_are_refused_with_the_number_that_is_needed)
 {
     static const struct {
@@ -52,6 +54,9 @@ START_TEST(too_few_files_are_refused_with_the_number_that_is_needed)
 }
 END_TEST
 
+/* The defaults, 256 MiB for blocks and 512 MiB for indexes, are meant for 2048 MiB, and shrink in
+ * proportion below that. A quarter of the memory above 2560 MiB is added, of which the index cache
+ * gets a quarter: 1056 and 352 MiB at 8192. Nothing is added if the block cache is set. */
 START_TEST(only_caches_that_nobody_has_set_follow_the_memory)
 {
     static const struct {
@@ -91,7 +96,8 @@ START_TEST(an_index_cache_that_is_set_leaves_the_addition_to_the_other)
 END_TEST
 
 /* Three nodes share 8 GiB, and their caches would take 4.5 GiB. Each acts on what it saw a step
- * ago. */
+ * ago. The reserve is 512 MiB and an eighth of the memory, so beside 4000 MiB each cache settles
+ * near 885 MiB. */
 START_TEST(caches_leave_the_machine_its_reserve)
 {
     static const struct {
@@ -127,6 +133,8 @@ static void expect_memory(const char *membership, uint64_t total, uint64_t avail
     ck_assert_uint_eq(memory.available_bytes, available);
 }
 
+/* A cgroup's available memory is its limit less its usage, plus its active and inactive file pages:
+ * 2000 - 1500 + 300 for the pod. */
 START_TEST(the_lowest_limit_of_the_cgroups_counts)
 {
     static const char *const dirs[] = {"memory", "pod", "pod/node", "pod/slowed"};

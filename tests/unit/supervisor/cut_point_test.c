@@ -1,13 +1,18 @@
 /* Tests the search for the entry at which a position in the global order cuts a log, as backups and
  * restores need it. The cut lies after the last transaction that begins at or below the position.
  * The log has several segments, truncated (dead) entries, and events without positions before entry
- * RUN_FIRST_STAMPED. run->positions and run->segments say where each entry lies in the files. */
+ * RUN_FIRST_STAMPED. run->positions and run->segments say where each entry lies in the files; those
+ * positions are file offsets. A cut's `last` is that transaction, with idx 0 if it isn't among the
+ * searched entries, (after_idx, last_idx]. The search goes backwards from the newest segment, and
+ * on_beyond gets each transaction after the cut. */
 #include "bucketd/readonly/cut_point.h"
 #include "tests/unit/bucketd/wal_support.h"
 
 #define ENTRIES   60U
 #define CUT_EVERY 13U
 
+/* Writes a log in memory, with segments of 32 KiB, in which every 13th entry is truncated again.
+ * Each entry after the first is one transaction. */
 static struct run *log_new(void)
 {
     struct run *run = run_new(32U << 10, 400, NULL);

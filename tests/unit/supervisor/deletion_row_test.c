@@ -1,15 +1,18 @@
-/* Tests the rows of `sierradb deletions`, which are made from the records in `$deletions`. Erased
- * content is shown as gone only when every replica of its bucket reports an `erased_idx` that
- * reaches the erasure's log entry. A row also shows a command that repeats the deletion, and
- * deletes no more. A *receipt* is the number by which an erasure is compared with that progress. */
+/* Tests the rows of `sierradb deletions`, which are made from the records in `$deletions`, the
+ * stream in which each partition logs its deletions. A bucket is the Raft group that holds a
+ * partition. Erased content is shown as gone only when every replica of its bucket reports an
+ * `erased_idx` that reaches the erasure's log entry. A row also shows a command that repeats the
+ * deletion, and deletes no more. A *receipt* is the number by which an erasure is compared with
+ * that progress. */
 #include "proto/deletion.h"
 #include "proto/receipts.h"
 #include "supervisor/client/deletion_row.h"
 #include "supervisor/operator/repeat.h"
 #include "tests/unit/run.h"
 
-/* The erasure is entry 812 of bucket 1, and node 0 has carried it out. A row has node 1's
- * report. */
+/* The erasure is entry 812 of bucket 1, and node 0 has carried it out. A row has node 1's report. A
+ * replica that is moving (`change`) counts, too, and a node with `holds_unknown` may have one that
+ * isn't reported. Partition 3 is in bucket 1 of 2. */
 static const struct {
     struct rec_report_node node;
     struct rec_report_replica replica;
@@ -59,7 +62,10 @@ START_TEST(every_copy_counts)
 }
 END_TEST
 
-/* A division of the log has moved the erasure with the receipt 403 to the idx 92, or up to 500. */
+/* A division of the log has moved the erasure with the receipt 403 to the idx 92, or up to 500. A
+ * receipt is normally the log index, but a division into more buckets renumbers the log. receipt_of
+ * gets an index, that of the last erasure which the division has moved, and the bucket count. It is
+ * 0 below that mark, and from there on lies above all receipts from before the division. */
 START_TEST(a_divided_log_confirms_old_receipts_only_with_its_last_mark)
 {
     const uint64_t marked = _i == 0 ? 92 : 500;
@@ -91,6 +97,9 @@ static const struct {
     {"XCFGSET", "\"first\":3", ",\"max_len\":0,\"max_age\":0,\"acked\":false", "XCFGSET q PERSIST"},
 };
 
+/* In a record, `first` is the stream's first version afterwards, `erased_below` says that all
+ * earlier content is erased, and `erased` lists single versions. The event of version N has the id
+ * "N-1". */
 START_TEST(the_command_deletes_no_more_than_the_record)
 {
     struct buf payload = {0};
@@ -127,6 +136,7 @@ START_TEST(no_command_has_more_ids_than_a_node_takes)
 }
 END_TEST
 
+/* The record lacks its entry and its command. */
 START_TEST(nothing_is_guessed)
 {
     const struct deletion_event event = {

@@ -1,13 +1,15 @@
 /* Tests when `sierradb cluster remove` says that a node holds no replica any more, from successive
  * reports on the cluster. A live node is empty once it is known to have none. An unreachable one
- * must also stay so for LEAVING_AWAY_MS, with all replicas known and none moving. `unheard` is 1 +
- * a node whose replicas are still unknown after that time. */
+ * must also stay so for LEAVING_AWAY_MS, with all replicas known and none moving. `unheard` is the
+ * index plus 1 of a node whose replicas are still unknown after that time. */
 #include "supervisor/operator/leaving.h"
 #include "tests/unit/run.h"
 
 #define GOES 2U
 
-/* A report's facts about node GOES, and about one replica. */
+/* A report's facts about node GOES, and about one replica, which is on node 0 unless it says
+ * otherwise. `holds_unknown` means that the node may have replicas that the report lacks, and
+ * `known` that the replica's state was heard. COPY_GOES and COPY_COMES mark one that is moving. */
 struct told {
     struct rec_report_node node;
     struct rec_report_replica copy;
@@ -49,7 +51,7 @@ static const struct {
      false,
      0},
     {{{.alive = false}, {.change = COPY_COMES}, true}, false, false, 0},
-    /* The netd that reports has heard nobody since its start. */
+    /* The reporting node has heard nobody since its start. */
     {{{.alive = false}, {.node = 1, .known = false}, false}, false, false, 2},
 };
 

@@ -1,7 +1,7 @@
 /* Tests which replies to a *placeholder* let `sierradb append` go on. A placeholder stands in for a
- * record of `$deletions` when events are copied between stores, so that later events keep their
- * sequences. If an older version refuses it for good, it is left out. Any other error stops the
- * copy. */
+ * record of `$deletions`, the stream in which a partition logs its deletions, when events are
+ * copied between stores, so that later events keep their sequence numbers in the partition. If an
+ * older version refuses it for good, it is left out. Any other error stops the copy. */
 #include "supervisor/operator/placeholders.h"
 #include "tests/unit/run.h"
 

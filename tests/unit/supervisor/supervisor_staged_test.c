@@ -1,10 +1,16 @@
-/* Tests how the supervisor's core treats a *staged* replica: the process that builds a new bucket
- * during a split, beside the buckets in service. It is linked to netd under a *slot* above the
- * store's four buckets, is restarted like any child, and doesn't count for the node's readiness.
+/* Tests how the core of the supervisor, which runs a node's processes, treats a *staged* replica:
+ * the process that builds a new bucket (shard) during a split, beside the buckets in service. It is
+ * linked to netd, the network process, under a *slot* above the store's four buckets, is restarted
+ * like any child, and doesn't count for the node's readiness.
  *
- * The test plays the child processes, by their index: 0 is netd, and the next are the node's
- * buckets. all_up() starts those. linked, ready and ended report a child's steps, take() returns a
- * message to it, and `starts` and `kills` count what the supervisor `s` has done. */
+ * The test plays the child processes, by their index: 0 is netd, and 1 and 2 are the node's
+ * buckets, so CHILDREN is 3. all_up() starts those. linked, ready and ended report a child's steps,
+ * take() returns a message to it, and `starts` and `kills` count what the supervisor `s` has
+ * done.
+ *
+ * To link two processes, the supervisor has the bucket listen and netd dial, which make_link plays
+ * through. A boot identifies one incarnation of a process. told_state is what netd was last told of
+ * a bucket. */
 #include "tests/unit/run.h"
 #include "tests/unit/supervisor/supervisor_support.h"
 
@@ -84,6 +90,8 @@ START_TEST(one_that_waits_for_its_restart_is_unstaged_too)
 }
 END_TEST
 
+/* supervisor_hold starts a replica of the bucket in service with that number, and returns its index
+ * as a child. */
 START_TEST(a_bucket_may_come_meanwhile)
 {
     stage_up();
@@ -93,6 +101,7 @@ START_TEST(a_bucket_may_come_meanwhile)
 }
 END_TEST
 
+/* A stop asks the processes to end, and a reload kills them. */
 START_TEST(a_stop_and_a_reload_wait_for_it)
 {
     stage_up();

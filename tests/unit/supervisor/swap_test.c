@@ -1,12 +1,15 @@
-/* Tests a split in a real data directory: what meta.json keeps of its plan, and the swap with a
- * crash before each of its system calls. The split turns two buckets (*parents*) into four
- * (*children*), which are *staged* in next/. The *switch* records the new count and generation in
- * meta.json. The *swap* then moves the parents to previous/, and the children to buckets/; a start
- * completes it after any crash. A *hello* from another node tells of a switch without the whole
- * plan.
+/* Tests a split in a real data directory: what meta.json, the node's file of state, keeps of its
+ * plan, and the swap with a crash before each of its renames, mkdirs and syncs. A bucket is a shard
+ * with its own log, and a generation identifies one set of them. The split turns two buckets
+ * (*parents*) into four (*children*), which are *staged* in next/. The *switch* records the new
+ * count and generation in meta.json. The *swap* then moves the parents to previous/, and the
+ * children to buckets/; a start completes it after any crash. A *hello* from another node tells of
+ * a switch without the whole plan.
  *
  * This program replaces rename, mkdir and fsync, to make them fail. start(count, settings) opens
- * the directory again, with that bucket.count configured. */
+ * the directory again, with that bucket.count configured. meta_had_log tells whether a bucket's log
+ * has begun on this node, so that an empty directory would be a loss. Leftovers are the directories
+ * of cancelled children or of replaced parents. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -30,6 +33,7 @@ enum staged { STAGED_NONE, STAGED_OWN, STAGED_OTHER, STAGED_KINDS };
 /* AddressSanitizer calls mkdir for its log before it is ready to check any access. */
 #define BEFORE_SANITIZER __attribute__((no_sanitize_address))
 
+/* The children's nodes, as 16-bit numbers: 0 and 1, 1 and 2, 2 and 0, 0 and 1. */
 static const uint8_t nodes[] = {0, 0, 1, 0, 1, 0, 2, 0, 2, 0, 0, 0, 0, 0, 1, 0};
 static const char member[] = "node: {count: 3, index: 0}\nnetwork: {peers: ['127.0.0.1:1', "
                              "'127.0.0.1:2', '127.0.0.1:3']}\ncluster: {secret: "
@@ -220,6 +224,7 @@ START_TEST(the_old_processes_cannot_undo_a_switch)
 }
 END_TEST
 
+/* The stored plan, number 7, stays only if it is for the same new generation. */
 START_TEST(a_switch_from_a_hello_keeps_the_stored_plan)
 {
     const struct msg_split_plan bare = {
@@ -298,7 +303,8 @@ static void check_reader(bool has_parents, enum staged staged)
     ck_assert_int_eq(has("buckets/child"), staged == STAGED_OWN && meta->bucket_count == 4);
 }
 
-/* Returns whether the first attempt got through. */
+/* Returns whether the first attempt got through. The parents' folder in previous/ is named after
+ * the new generation, whose time is second 1 of 1970. */
 static bool swap_with_two_crashes(bool has_parents, enum staged staged, unsigned first,
                                   unsigned second)
 {

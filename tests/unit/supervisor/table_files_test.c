@@ -1,6 +1,7 @@
 /* Tests lookup tables (which map the hashes of event ids to segments) whose checksums are right and
- * whose entries are wrong. `sierradb verify` must notice each such edit, and a bucket must survive
- * it. */
+ * whose entries are wrong. `sierradb verify` must notice each such edit, and a bucket, the process
+ * that owns the log, must survive it. An entry has 32 bits of the hash, 16 `more`, and the
+ * segment's number, and a page's entries are sorted. */
 #include "bucketd/core/bucket_internal.h"
 #include "supervisor/files/table_files.h"
 #include "tests/unit/bucketd/deletion_run.h"
@@ -42,6 +43,8 @@ static void edit_page(struct table_page *page, enum edit edit)
     }
 }
 
+/* Appends until the log has so many segments, and lets the background work build and merge its
+ * tables. */
 static void fill(struct bucket_run *run, uint64_t segments)
 {
     while (bucket_run_segments(run) < segments)

@@ -1,8 +1,10 @@
-/* Tests a restore whose cut falls inside a two-phase commit. The restore must add the missing
- * *parts* (the prepared keys' events) from the backup if the commit event lies before the cut, and
- * otherwise abort. The log is built entry by entry: a prepare, the commit, an unrelated event, two
- * parts, of which the second is erased, and the settlement. The commit key lies in the same bucket
- * as the two prepared ones. The last test divides a prepare among the buckets of a split. */
+/* Tests a restore whose cut, the entry at which it ends a log, falls inside a two-phase commit.
+ * Compaction has emptied the prepare, so the restored node couldn't finish the transaction by
+ * itself. The restore must add the missing *parts* (the prepared keys' events) from the backup if
+ * the commit event lies at or before the cut, and otherwise abort. The log is built entry by entry:
+ * a prepare, the commit, an unrelated event, two parts, of which the second is erased, and the
+ * settlement. The commit key lies in the same bucket (shard with one log) as the two prepared ones.
+ * The last test divides a prepare among the buckets of a split. */
 #include "supervisor/backup/unsettled.h"
 
 #include "bucketd/core/split/share_prepare.h"
@@ -25,6 +27,8 @@ static const struct wal_config config = {.bucket_count = 1,
                                          .segment_bytes = 1U << 20,
                                          .replica_count = 1};
 
+/* An erased event has no content, and keeps only its hash (`chain`). events_in_all counts the
+ * events of the whole transaction. */
 static void add_event(struct rewrite *rewrite, uint64_t idx)
 {
     uint8_t bytes[2 * EVENT_BYTES_BOUND];
@@ -138,6 +142,8 @@ START_TEST(a_prepare_whose_end_is_lost_is_aborted_and_counted)
 }
 END_TEST
 
+/* A position is a number in the global order, and cuts a log after the last transaction at or below
+ * it. */
 START_TEST(a_prepare_counts_as_a_transaction_where_a_log_is_cut)
 {
     struct mem_disk *mem = mem_disk_new();
@@ -155,6 +161,8 @@ START_TEST(a_prepare_counts_as_a_transaction_where_a_log_is_cut)
 }
 END_TEST
 
+/* A place names an event of a consumer group that the transaction acknowledges. A child without a
+ * key or a place gets nothing, and a truncated list is refused. */
 START_TEST(a_child_gets_only_its_own_keys_and_places)
 {
     const struct rec_prepared_key key = {.partition_key = transaction};

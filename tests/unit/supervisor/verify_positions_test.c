@@ -1,7 +1,9 @@
 /* Tests which positions (numbers in the global order) `sierradb verify` accepts in a log. They must
- * ascend, and lie in the bucket's *lane*, its share of each *tick* of 4,096 numbers. They must also
- * exceed the *bounds* of earlier terms: entries that record how far a leader may have promised to
- * store nothing more. Once a log has positions, every event needs one. */
+ * ascend, and lie in the *lane* of the log's bucket (shard), its share of each *tick* of 4,096
+ * numbers. They must also exceed the *bounds* of earlier terms: entries that record how far a
+ * leader may have promised to store nothing more. Once a log has positions, every event needs one,
+ * and 0 means none. Positions begin at POSITION_FLOOR. A bound of POSITION_OLD_END, just below
+ * that, marks a term whose events were inherited from a divided bucket, and may lie in any lane. */
 #include "supervisor/files/verify_positions.h"
 #include "tests/unit/run.h"
 
