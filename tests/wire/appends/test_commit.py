@@ -6,7 +6,12 @@ resent REQUEST id gets the first reply. A COMMAND id that is already stored gets
 permissions and malformed requests are tested too. docs/reference/commits.md has the contract.
 
 `request` builds the command, with a random REQUEST id by default. `commit` sends it, and returns the new versions,
-"repeat", or the error's code. `name` is an unused stream, and `other{name}` has the partition key of `name`."""
+"repeat", or the error's code. A refusal by a guard reads like "WRONGVER guard 1 version 0": the guard's index, and what
+it found. `event` is one EVENT clause, `state` a read with STATE, and `deliver` a read by the group `g`, with rows of
+[ticket, deliveries, fields].
+
+The node has 4 buckets, each with its own log, and `in_each_bucket` names a stream in each. `name` is an unused stream.
+A name with text in braces has that text's partition key, so `other{name}` shares the key of `name`."""
 
 import itertools
 import json
@@ -44,6 +49,7 @@ def other(request, client, name):
 
 
 def test_a_copy_gets_the_first_reply_whatever_has_changed(node, client, name, other):
+    """A "copy" is the same request, sent again. The same id with other events gets EXISTS."""
     words = request(("EXPECT", name, "empty"), event(name, "TAGS", "a,b", "METADATA", "m"), event(other), event(name))
     first = client.ok(*words)
     rows = [row for stream in (name, other)
@@ -57,6 +63,8 @@ def test_a_copy_gets_the_first_reply_whatever_has_changed(node, client, name, ot
 
 
 def test_request_ids_are_those_of_earlier_commands(client, name):
+    """Event N of the request `x` has the id of `XADD ... IDMP x N`, so the commit finds that event. Only with COMPAT
+    does it also find one that was stored with IDEMPOTENCY_KEY `x-N`."""
     client.ok("XADD", name, "IDMP", "x", 0, "*", "event_name", "E", "payload", "p")
     client.ok("EAPPEND", name, "E", "PAYLOAD", "p", "EXPECTED_VERSION", 0, "IDEMPOTENCY_KEY", "e-0")
     assert commit(client, event(name), id="x") == [0]
@@ -79,6 +87,8 @@ def test_a_conflict_names_its_guard(client, name, other, writes):
 
 
 def test_of_a_double_click_one_is_committed(client, name, other):
+    """The requests differ in their REQUEST ids. A COMMAND's id counts only within its scope, the stream named before
+    it. A commit without events only checks, and returns no versions."""
     copies = [request(("COMMAND", name, "pay"), event(name), event(other)) for _ in range(10)]
     replies = client.pipeline(copies * 2)
     assert sorted(map(str, map(outcome, replies[:10]))) == ["[0, 0]"] + ["repeat"] * 9 and replies[:10] == replies[10:]
@@ -108,6 +118,8 @@ def test_a_delayed_copy_behind_a_conflict_is_a_repeat(client, name):
 
 @pytest.mark.slow
 def test_commands_outlive_erasure_compaction_and_a_copy(start):
+    """`on_disk` finds the numbers of `<mark N>` in the node's files. `copy` imports the node's export. In `forged`, an
+    ordinary event has taken the id of the event that would record the command."""
     node, copy, forged = start(CONFIG | {"deletion.within_ms": 1000}), start(), start()
     words = request(("COMMAND", "a", "remind"), ("EVENT", "a", "<mark 1>", "<mark 2>", "DELAY", 3_600_000), event("b"))
     with node.client() as client:
@@ -129,6 +141,7 @@ def test_commands_outlive_erasure_compaction_and_a_copy(start):
 
 @pytest.mark.parametrize("erasure", [("XDEL", "0-1"), ("DEL",), ("XDELEX", "IDS", 1, "0-1"), ("EERASE", "THROUGH", 0)])
 def test_intact_fails_only_for_its_own_stream(client, name, other, erasure):
+    """A stream's token covers erasures in that stream. The token of EQUERY covers the whole partition key."""
     queue, tag = f"queue{{{name}}}", f"{{{name}}}"
     commit(client, event(name), event(name), event(queue))
     intact, token = ("INTACT", name, state(client, name)["token"]), client.ok("EQUERY", tag, "STATE")["token"]
@@ -158,6 +171,7 @@ def test_intact_knows_of_erasures_before_a_start(start):
 
 
 def test_the_state_tells_a_trim_from_a_deletion(client, name):
+    """`ends` gives the stream's first and last version, and how it has lost its first events, if it has."""
     def ends():
         found = {(page["first"], page["last"], page["start"].decode())
                  for start in ("-", 1, 3, 99) for count in (0, 1, 100)
@@ -178,6 +192,7 @@ def test_the_state_tells_a_trim_from_a_deletion(client, name):
 
 
 def test_a_late_erasure_leaves_newer_events(client, name):
+    """A repeated EERASE gets its first reply, and logs nothing, so EPOSITION (the end of the store) stays."""
     commit(client, *[event(name)] * 4)
     single, whole = ("EERASE", name, "VERSIONS", 2, 1, 2), ("EERASE", name, "THROUGH", 3)
     replies = [client.ok(*single), client.ok("EERASE", name, "VERSIONS", 1)]
@@ -224,6 +239,8 @@ def test_a_repeat_acknowledges_nothing(client, name):
 
 
 def test_a_reason_is_shown_and_never_written(node, client, name):
+    """A reason is cut to 255 bytes, and kept only in memory. MAXDELIVERIES 1 makes the first failure park an event: it
+    then belongs to the consumer `$parked`."""
     commit(client, event(name), event(name))
     client.ok("XGROUP", "CREATE", name, "g", 0, "MAXDELIVERIES", 1)
     reasons = "<mark 7>\x1b[2J", "ä" * 200
@@ -264,6 +281,7 @@ def test_pipelined_transactions_do_not_wait_for_each_other(client, name):
 
 
 def test_a_client_may_leave_at_any_point(node, client, name, other):
+    # netd is the node's process for clients. If it keeps its pid, it hasn't crashed.
     netd = node.child("netd")
     for clauses in [event(name), event(other)], [("EXPECT", other, 99), event(name)], [("EXPECT", other, 99)]:
         with node.client() as leaving:
@@ -297,6 +315,7 @@ def test_a_bad_request_names_its_argument(client, name):
         ([("ACK", name, "g", "0-1@1")] * 2, "at most one ACK"),
         ([("COMMAND", "elsewhere", "c"), good], "no EVENT can record the COMMAND"),
         ([("COMMAND", name, ""), good], "the id of COMMAND must have 1 to 255 bytes"),
+        # A request may have 20,000 guards.
         ([good, *[("EXPECT", name, "empty")] * 20001], "too many guards"),
     ]:
         assert text in client.cmd(*request(*clauses)).text
@@ -304,6 +323,8 @@ def test_a_bad_request_names_its_argument(client, name):
 
 
 def test_each_clause_needs_its_permission(node, client):
+    """COMMAND, EVENT and ACK need write access, EXPECT and INTACT any access, and UNLESS read access to all that it can
+    match. EERASE THROUGH also needs the permission for DEL, which `app` lacks."""
     secret, own = state(client, "secret")["token"], event("own-1")
     with node.client() as user:
         user.ok("AUTH", "app", "password")
@@ -318,6 +339,7 @@ def test_each_clause_needs_its_permission(node, client):
 
 
 def test_a_category_gives_back_no_denied_command(node, name):
+    """Unless a rule names ECOMMIT itself, each clause also needs the permission for the command that it replaces."""
     with node.client() as user:
         user.ok("AUTH", "denied", "password")
         for clause in event(name), ("ACK", name, "g", "0-1@1"), ("UNLESS", 1, f"{{{name}}}"):

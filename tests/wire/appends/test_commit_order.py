@@ -3,7 +3,11 @@
 A commit over several partition keys has two phases: the other buckets prepare and lock their keys, and then the
 deciding bucket stores the commit record. `request` builds an ECOMMIT, and `outcome` gives a reply's new versions. The
 node has 4 buckets, and partition N lies in bucket N % 4. `held_transfer` keeps the stream SOURCE, in bucket 0, locked
-for the length of its block."""
+for the length of its block.
+
+Buckets prepare in ascending order, and the last one with events decides. A name with text in braces has that text's
+partition key. `deliver(...)[0][0]` is a ticket, which names one delivery by the consumer group `g`. The group's key
+`$ce-NAME` selects the streams `NAME-...`."""
 
 import os
 import signal
@@ -88,6 +92,8 @@ def test_a_commit_that_turns_out_to_need_two_phases_keeps_its_place(client, cate
 
 
 def test_a_commit_whose_condition_needs_a_read_keeps_its_place(client, name):
+    """1.2 MB is more than a bucket searches for UNLESS, so the node reads the key's events, and then sends the commit
+    again. Version 150 shows that the XADD hasn't overtaken it."""
     commit(client, *[event(name, payload="." * 8000)] * 150)
     unless = "UNLESS", 3, f"{{{name}}}", "MATCH", "*rare*"
     assert outcome(client.pipeline([request(unless, event(name)), xadd(name)])[0]) == [150]
@@ -97,6 +103,8 @@ def test_a_commit_whose_condition_needs_a_read_keeps_its_place(client, name):
 @pytest.mark.parametrize("kinds", [("XADD", "one key"), ("one key", "XADD"), ("one key", "one key"),
                                    ("XADD", "two keys")], ids=" before ".join)
 def test_nothing_passes_a_write_that_waits_for_a_lock(start, kinds):
+    """`free` isn't locked, but shares the partition of SOURCE, so their sequences show the order of the two writes. The
+    watcher's append gives the second write time to overtake."""
     node, free = start(CONFIG), stream_in_partition("free", 0)
     write = {"XADD": xadd, "one key": lambda stream: request(event(stream)),
              "two keys": lambda stream: request(event(stream), event(stream_in_partition("other", 4)))}
@@ -115,7 +123,8 @@ def test_nothing_passes_a_write_that_waits_for_a_lock(start, kinds):
 
 @pytest.mark.slow
 def test_commits_on_other_keys_do_not_wait(start):
-    """Bucket 1 is paused, so the first commit of each pipeline can't end."""
+    """Bucket 1 is paused, so the first commit of each pipeline can't end. Commits without a common partition key may
+    pass each other."""
     node = start(CONFIG)
     stuck, *others = (stream_in_partition(f"s{n}", partition) for n, partition in enumerate([1, 0, 2, 3, 2, 2]))
     pipelines = [[request(event(stuck), event(others[0])), request(event(others[1]), event(others[2]))],

@@ -1,9 +1,12 @@
 """Tests that an idempotency key stands for one append, whatever else a second request with that key says.
 
 The key is the `id` of an ECOMMIT. A repeat with the same events gets the first reply, even if its guards differ or
-would fail. A request with other events on any of the same streams gets EXISTS, and stores nothing; only the event that
-records a COMMAND is exempt. `commit` returns the new versions or the error's code. The "numbers" in the tests' names
-are the events' places in their request."""
+would fail. A request with other events gets EXISTS and stores nothing, if it writes to a stream that got one of the
+first four events of the stored request. The event that records a COMMAND doesn't count for that. `commit` returns the
+new versions or the error's code. The "numbers" in the tests' names are the events' places in their request.
+
+The node has 4 buckets, each with its own log. Names with the same text in braces share a partition key. `request`
+builds an ECOMMIT, and `event` one of its EVENT clauses."""
 
 import itertools
 
@@ -33,7 +36,9 @@ def lengths(client, streams):
 
 
 def guards_on(client, stream):
-    """Returns passing and failing guards of each kind for the stream, which gets one event and a consumer group."""
+    """Returns passing and failing guards of each kind for the stream, which gets one event and a consumer group. The
+    guards are EXPECT (a version), INTACT (nothing erased since the read that gave the token), UNLESS (no event matches)
+    and ACK (the ticket's delivery is still pending)."""
     commit(client, event(stream, "TAGS", "taken"))
     client.ok("XGROUP", "CREATE", stream, "g", 0)
     ticket = deliver(client, stream)[0][0]
@@ -123,6 +128,8 @@ def test_a_key_is_scoped_to_its_streams(client, name, targets):
 
 
 def test_the_keys_of_earlier_commands_are_found_under_other_numbers(client, name, targets):
+    """Event N of the request `x` has the id of `XADD ... IDMP x N`. With COMPAT, the commit also finds events that were
+    stored with IDEMPOTENCY_KEY `x-N`."""
     a, b = targets[:2]
     transaction(client, *(("XADD", stream, "IDMP", "x", n, "*", "event_name", "E", "payload", "p")
                           for n, stream in enumerate([a, b])))

@@ -4,7 +4,11 @@ With AFTER, only events above that position in the global order count. A bucket'
 data for a match. A condition that needs more is "far", and is decided by a separate read. A "token" is the idempotency
 key after IDMP. The node has 4 buckets, and partition N lies in bucket N % 4.
 
-docs/guides/tags.md has the contract. tests/cluster/scenarios_conditions.py tests conditions under faults."""
+docs/guides/tags.md has the contract. tests/cluster/scenarios_conditions.py tests conditions under faults.
+
+A partition key is written `{text}`, and every stream with that text in braces has it. `transaction` wraps commands in
+MULTI and EXEC, and returns EXEC's reply. The entry id `N-1` is a stream's version N. Over several keys, a transaction
+has two phases: buckets first "prepare" and lock their keys, and the last one then stores the commit record."""
 
 import concurrent.futures
 import itertools
@@ -194,6 +198,7 @@ def test_one_of_many_claims_wins(node: Node, keys: tuple[str, str]) -> None:
 
 @pytest.mark.slow
 def test_a_condition_alone_raises_the_format(start: Callable[..., Node]) -> None:
+    """The store begins with data format 9. A store's format rises only when a command needs a newer one."""
     node = start_older(start, 9)
     with node.client() as client:
         client.ok(*add("{k}"))
@@ -254,6 +259,7 @@ def test_the_two_keys_that_a_uuid_can_spell_are_not_confused(either: Client) -> 
 def test_an_after_from_elsewhere_is_an_error(either: Client, keys: tuple[str, str]) -> None:
     key, target = keys
     either.ok(*add(key, "a"))
+    # Positions are about the nanoseconds since 1970, so this is an hour ahead. The lowest stored one is 2**57.
     future = position(either, key) + 3600 * 10**9
     reply = transaction(either, unless(key, "TAGS", "a"), unless(key, "AFTER", future), add(f"result{target}"))
     assert_refused(reply, f"INVALIDARG AFTER {future} is above all positions")
@@ -262,6 +268,7 @@ def test_an_after_from_elsewhere_is_an_error(either: Client, keys: tuple[str, st
 
 @pytest.mark.parametrize("what", [pytest.param("items", marks=pytest.mark.slow), "tags", "event names"])
 def test_the_limits_count_all_conditions_together(either: Client, what: str) -> None:
+    """The conditions of one transaction may have 1,000 items (alternatives), 1,000 tags and 1,000 event types."""
     key = new_key()
     words = [f"w{number}" for number in range(500)]
     half = {
@@ -296,6 +303,7 @@ def test_a_far_condition_is_read_and_keeps_its_place(node: Node, either: Client,
     either.ok(*add(f"rare{key}"))
     fill(either, key)
     assert is_null(transaction(either, unless(key, "TAGS", "a"), unless(key, *FAR), add(result)))
+    # One transaction was stored and one aborted. The first needed one read, and the second one for each condition.
     assert [now - then for now, then in zip(counted(node), before, strict=True)] == [1, 1, 3]
     either.ok("DEL", f"rare{key}")
     assert transaction(either, unless(key, *FAR), add(result)) == [b"OK", b"6-1"]
@@ -338,6 +346,7 @@ def test_a_read_that_takes_too_long_gives_advice(start: Callable[..., Node], par
 
 @pytest.mark.slow
 def test_what_cannot_be_read_is_an_error(start: Callable[..., Node]) -> None:
+    """The second segment of the log is removed. Only a search that AFTER keeps out of it can be decided."""
     node = start({"segment.size_bytes": 131072, "bucket.count": 1})
     key = new_key()
     with node.client() as client:
@@ -377,6 +386,7 @@ def test_a_prepare_holds_its_key(node: Node, client: Client, *, writes: bool) ->
             os.kill(paused, signal.SIGCONT)
         assert holder.reply()[:2] == [b"OK", b"1-1"]
         assert waiter.reply() == (None if writes else [b"OK", b"0-1"])
+    # A prepare logs its key, but not the condition.
     assert not any(secret.encode() in Path(path).read_bytes() for path in node.segments()[0])
 
 

@@ -1,7 +1,10 @@
 """Tests that each way to append or to read is counted by the right metrics, and by no others.
 
 The steps of WAYS run in order on one node. It starts with one event in the stream `first`, and a consumer group `g`
-that hasn't read it yet."""
+that hasn't read it yet.
+
+A transaction counts as one append if it has any, even if it is aborted, and as one read if it only reads. The histogram
+of reads leaves out searches (EFIND) and reads that had to wait. `$et-NAME` is the key of all events of a type."""
 
 import re
 
@@ -45,6 +48,7 @@ def test_latencies_and_events_read(node, client):
 
 @pytest.mark.slow
 def test_the_counters_of_the_status_and_the_console(start):
+    """The status has counters for each process: netd, which serves the clients, and one for each bucket's log."""
     node = start()
 
     def total(kind, stat):

@@ -2,7 +2,11 @@
 
 Every read returns the list exactly as it was given, as the event's last field. Tests of erasure use "marks": texts such
 as `<mark 7>`, whose numbers `on_disk` finds in the node's files. `start_old` starts a store of version 0.2.0, which has
-data format 1, and whose events have no positions in the global order."""
+data format 1, and whose events have no positions in the global order.
+
+The key `$all` reads all events by position, `$partition-N` those of one partition, and `$tag-TAG` those with a tag.
+`wait_gone` waits until the node reports that compaction has removed all erased content. A store's data format rises
+only when a command needs a newer one, and NEW_FORMAT is that of a new store."""
 
 import json
 from collections.abc import Callable
@@ -69,6 +73,7 @@ def test_all_reads_end_with_the_tags_of_events_that_have_some(node: Node, name: 
         found = [as_dict(client.ok(*command))["events"] for command in maps]
         found.append(as_dict(client.ok("EFIND", 0, "TEXT", "found " + name, "MATCH", name))["events"][::-1])
         found.append([client.ok("EGET", as_dict(event)["event_id"]) for event in found[0]])
+        # On `$all`, an entry's id is its position, split before the last six digits.
         in_order = f"{position // 10**6}-{position % 10**6}"
         ranges = [(name, "-"), (f"$partition-{partition}", sequence), ("$all", in_order)]
         found += [[fields for _, fields in client.ok("XRANGE", key, begin, "+")] for key, begin in ranges]
@@ -108,6 +113,8 @@ def test_subscribers_and_groups_get_stored_and_live_tags(node: Node, client: Cli
 
 
 def test_elsewhere_the_word_keeps_its_meaning(client: Client, name: str) -> None:
+    """In an XADD without event_name, `tags` is an ordinary field. EMAPPEND takes no tags, so it reads `TAGS x` as one
+    more stream and event type."""
     client.ok("XADD", name, "*", "tags", " not,,tags ", "colour", "red")
     assert client.ok("XRANGE", name, "-", "+") == [[b"0-1", [b"tags", b" not,,tags ", b"colour", b"red"]]]
     assert tags_of(client, name) == [b""]
@@ -186,6 +193,7 @@ def test_tags_count_for_the_size(start: Start) -> None:
 
 
 def test_a_repeated_token_needs_the_same_tags(client: Client, name: str) -> None:
+    """The "token" is the idempotency key."""
     append = ("EAPPEND", name, "Joined", "IDEMPOTENCY_KEY", "once")
     first = client.ok(*append, "TAGS", "a,b")
     assert client.ok(*append, "TAGS", "a,b") == first
@@ -234,7 +242,8 @@ def test_without_tags_the_bytes_are_the_same(start: Start) -> None:
 
 
 def store_marks(client: Client, count: int) -> dict[str, list[bytes]]:
-    """Appends events tagged with marks, singly and in transactions over several keys. Returns each stream's tags."""
+    """Appends events tagged with marks, singly and in transactions over several keys. Returns each stream's tags. Mark
+    N goes to person-(N % 8)."""
     stored: dict[str, list[bytes]] = {}
     for first in range(0, count, 4):
         appends = []
@@ -254,6 +263,7 @@ def test_restarts_dumps_and_backups_keep_tags(start: Start, tmp_path: Path) -> N
     with node.client() as client:
         stored = store_marks(client, 96)
     lines = [json.loads(line) for line in dumped(node, "--json").splitlines()]
+    # A transaction over several keys logs most of its events twice: first as prepared ones.
     listed = {kind: [line["tags"] for line in lines if line["type"] == kind] for kind in ("event", "prepared_event")}
     assert sorted(listed["event"]) == sorted(["all", f"<mark {mark}>"] for mark in range(96))
     assert listed["prepared_event"] and all(tags in listed["event"] for tags in listed["prepared_event"])
@@ -278,6 +288,7 @@ def test_no_file_keeps_an_erased_tag(start: Start) -> None:
         told = client.ok(*retry)
         assert on_disk(node.dir) == set(range(97)) and tags_of(client, "person-1")[-1] == b"<mark 96>"
         assert client.ok("XDEL", "person-1", "0-1", "12-1") == 2 and client.ok("DEL", "person-2") == 1
+        # Reads give the same before and after compaction. The erased versions 0 and 12 of person-1 have marks 1 and 96.
         for _ in "hidden", "gone":
             assert tags_of(client, "person-1") == [b"", *stored["person-1"][1:], b""]
             assert client.ok(*retry) == told and "tags" not in as_dict(client.ok("EGET", told["event_id"]))
@@ -289,6 +300,7 @@ def test_no_file_keeps_an_erased_tag(start: Start) -> None:
 
 @pytest.mark.slow
 def test_compaction_removes_trimmed_tags(start: Start) -> None:
+    """The 64 events fill about four segments. A trim doesn't seal the active one, so the newest marks may stay."""
     node = start(ERASING | {"segment.compression": False, "bucket.count": 1})
     with node.client() as client:
         for mark in range(64):

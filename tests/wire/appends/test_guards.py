@@ -3,7 +3,10 @@
 After a failed WATCH, EXEC returns null if it was pipelined with that WATCH, or appends to one of its streams. After a
 failed EXEC, the watches still guard a repeat of the same transaction. Any other transaction is free of them, because a
 pooled connection may have passed to another client. The last tests bound the memory of watches, and check the warnings
-for valid commands that guard nothing."""
+for valid commands that guard nothing.
+
+EUNLESS aborts EXEC if an event of a partition key (`{text}`) matches a query. The entry id `N-1` is a stream's version
+N. Partition N lies in bucket N % bucket.count, and each bucket has its own process, which `paused` freezes."""
 
 import contextlib
 import os
@@ -16,7 +19,7 @@ from support.ids import stream_in_partition
 from support.node import process_rss, wait_for
 
 TOO_MANY = [f"filler-{number}" for number in range(10_000)]
-# Further arguments that make a WATCH fail, for the user `some`.
+# Further arguments that make a WATCH fail, for the user `some`. It takes up to 10,000 streams of 255 bytes each.
 FAULTS = {"ordered key": ["$all"], "long name": ["x" * 300], "too many": TOO_MANY,
           "partition key": ["PARTITION_KEY", str(uuid.uuid4())], "permission": ["secret"]}
 USERS = """user default on nopass ~* +@all
@@ -151,6 +154,7 @@ def failed(node, client, names):
     """Lets an EXEC fail, and then changes its watched stream. Returns its command, which would now succeed
     unguarded."""
     watched, written = names(), names()
+    # The id 1-1 is refused as long as `written` has no version 0.
     second = ("XADD", written, "1-1", "by", "stale")
     client.ok("WATCH", watched)
     assert store(client, second).code == "WRONGVER"
@@ -205,6 +209,8 @@ def test_a_stream_is_watched_once(node, client, name):
 
 @pytest.mark.slow
 def test_all_watches_share_a_bound(start, memory_counts):
+    """A node allows 96 MiB for watches, at about 110 bytes each plus the name: these 3.6 MB fit about 27 times. Beyond
+    that, each connection may still watch 4 KiB. netd is the node's process for clients."""
     node = start({"bucket.count": 1})
     watch = ("WATCH", *(f"{number:0>250}" for number in range(10_000)))
     before = process_rss(node.child("netd"))

@@ -2,7 +2,8 @@
 
 A "hold" is the lock that a prepared transaction has on its partition keys. `held_transfer` first commits one transfer
 from SOURCE (bucket 0) to TARGET (bucket 1). It then pauses bucket 1, which decides the outcome, and begins a second
-transfer. So bucket 0 holds SOURCE until the block ends."""
+transfer. So bucket 0 holds SOURCE until the block ends. Its end resumes bucket 1, and waits for the second transfer's
+reply. A bucket is a shard with its own log and process."""
 
 import json
 import uuid
@@ -39,6 +40,7 @@ def test_a_hold_is_listed_and_reported_until_its_bucket_is_back(start):
         assert "bucket 1 didn't reply" in done.stderr
         titles, row = node.cli("transactions", "-d", node.dir).stdout.splitlines()
         assert titles.split()[:2] == ["TRANSACTION", "AGE"]
+        # The further columns are the bucket, the deciding bucket, the number of keys, and the streams.
         assert row.startswith(hold["transaction_id"]) and row.split()[2:] == ["0", "1", "1", SOURCE]
         wait_for("the problem", lambda: is_reported("status"), every=0.2)
         assert is_reported("cluster", "status")

@@ -4,7 +4,11 @@ leaves no erased content on disk.
 In a transaction over two buckets, bucket HELD logs its events as a "prepare" and locks ("holds") their keys. Bucket
 DECIDING stores the commit record, so the transaction stays open while that bucket's process is paused. A sealed
 segment's file `holds` lists the open prepares, and can be rebuilt from the log. Payloads are "marks" such as `<mark
-1>`, whose numbers `on_disk` finds in the files."""
+1>`, whose numbers `on_disk` finds in the files.
+
+A segment is a file of the log, and is sealed once the next one begins. `wait_gone` waits until the node reports that
+compaction has removed all erased content. An erasure also empties the settled prepares of its bucket, but not the open
+ones. ETRANSACTIONS lists the holds, and the log event `holds.lost` reports a corrupt prepare."""
 
 import itertools
 import os
@@ -153,6 +157,7 @@ def test_an_erasure_takes_the_content_of_stored_and_refused_transactions(start):
     assert isinstance(client.pipeline(transaction(xadd(first, 1), xadd(second, 2)))[-1], list)
     refused = client.pipeline(transaction(xadd(first, 3), ("EAPPEND", second, "Moved", "EXPECTED_VERSION", 99)))[-1]
     assert isinstance(refused, Error) and refused.code == "WRONGVER"
+    # Mark 3 was never stored as an event, but is in the prepare of the refused transaction.
     assert on_disk(node.dir) == {0, 1, 2, 3}
     client.ok("DEL", first)
     wait_gone(node)
@@ -210,6 +215,7 @@ def test_a_single_node_names_a_damaged_prepare_and_its_remedy(start):
 @pytest.mark.slow
 @pytest.mark.parametrize(("harm", "after_leader"), [("damaged", 1), ("damaged without files", 2), ("new disk", 1)])
 def test_a_replica_gets_a_hold_from_the_others_and_knows_it_as_leader(make_cluster, harm, after_leader):
+    """The harmed replica is on the node whose index is `after_leader` above the leader's."""
     cluster = make_cluster(SETTINGS)
     cluster.start()
     transfer = Transfer(cluster.nodes)

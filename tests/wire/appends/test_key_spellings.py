@@ -1,4 +1,9 @@
-"""A hash tag in braces names a partition key in EMAPPEND, EPSCAN, EPSEQ and EPSUB, as it does in EQUERY."""
+"""Tests that a hash tag in braces names a partition key in EMAPPEND, EPSCAN, EPSEQ and EPSUB, as it does in EQUERY.
+
+A stream's partition key derives from the text in braces in its name, or else from the whole name. So `x{a}`, `{a}x` and
+`a` share a key, and thus a partition. A UUID in braces before a name gives the key explicitly. EMAPPEND appends pairs
+of stream and event type under one key, and EQUERY reads a key's events. EPSCAN reads a partition, EPSEQ returns its
+last sequence number, and EPSUB subscribes to it."""
 
 import pytest
 from support.resp import Client, Error

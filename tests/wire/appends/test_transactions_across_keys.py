@@ -2,7 +2,11 @@
 
 Such a transaction is a two-phase commit. A "part" is its events of one key, a "hold" is its lock on a key, and a
 "token" is the idempotency key after IDMP. The entry id `N-1` is a stream's version N. test_transactions_held.py pauses
-such transactions halfway, and docs/guides/transactions.md has the contract."""
+such transactions halfway, and docs/guides/transactions.md has the contract.
+
+`transaction` wraps commands in MULTI and EXEC, and returns EXEC's reply. `streams_in` names a new stream, with a key of
+its own, in each given partition. `xadd(stream, at=ID)` fails with WRONGVER unless ID is the stream's next one. "Feeds"
+are subscriptions and reads of `$all`, the global order."""
 
 import concurrent.futures
 import random
@@ -125,6 +129,8 @@ def test_a_unique_address(either):
 
 
 def test_each_trim_goes_with_its_own_event(client, streams):
+    """Each stream starts with 5 events. MAXLEN applies at its own XADD, so c's last append adds a fifth event to the 4
+    that were kept."""
     a, b, c = streams
     client.pipeline(map(xadd, streams * 5))
     transaction(client, xadd(c), xadd(a), xadd(b), xadd(a, "MAXLEN", 2), xadd(c, "MAXLEN", 4), xadd(c))
@@ -154,6 +160,7 @@ def test_the_same_tokens_get_the_first_answer(node, either, streams):
 
 @pytest.mark.parametrize("new", range(3))
 def test_only_some_tokens_are_known(either, streams, new):
+    """A transaction is a retry only if all its idempotency keys are from one stored transaction. A mix gets EXISTS."""
     transaction(either, *(xadd(stream, "IDMP", "p", "t") for stream in streams))
     mixed = [xadd(stream, "IDMP", "p", "u" if i == new else "t") for i, stream in enumerate(streams)]
     assert_refused(transaction(either, *mixed), "EXISTS ")
@@ -175,6 +182,7 @@ def test_a_retry_needs_no_watch(client, streams):
 
 
 def test_an_event_id_twice(client):
+    """An event id embeds 16 bits of its partition key. These two keys agree in them, so one id fits both."""
     keys = [ids.key_for_partition(3, salt=salt) for salt in (0, 2048)]
     same = ids.event_id(keys[0], 77)
     appends = [("EMAPPEND", key, f"twice-{key}", "E", "EVENT_ID", same) for key in keys]
@@ -195,7 +203,8 @@ def test_a_process_manager_acknowledges_with_its_appends(either, streams, key):
 
 
 def test_an_acknowledgement_can_be_the_first_to_need_two_phases(start):
-    """Only the bucket can tell that the event has another key, and the data format is raised after that."""
+    """Only the bucket can tell that the event has another key, and the data format is raised after that. The store
+    begins with format 9, which has no prepares yet."""
     source, target = streams_in(3, 3)
     with start_older(start, 9).client() as client:
         client.ok(*xadd(source))
@@ -274,6 +283,7 @@ def test_transfers_overdraw_no_account_and_snapshots_have_the_sum(node):
         for account in accounts:
             db.xadd(account, {"event_name": "Opened", "payload": 40})
         list(pool.map(work, [db] * 3))
+        # Four accounts were opened, and three workers made eight transfers of two events each.
         assert sum(db.xlen(account) for account in accounts) == 4 + 2 * 3 * 8
 
 

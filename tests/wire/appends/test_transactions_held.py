@@ -2,7 +2,11 @@
 
 Bucket 0 has prepared its "part" of the transaction, and locks ("holds") that part's partition key. Bucket DECIDING must
 store the commit record, but its process is paused. Reads and writes of the locked key wait. Other keys don't, nor do
-"feeds": subscriptions, consumer groups and scans of a partition."""
+"feeds": subscriptions, consumer groups and scans of a partition.
+
+Partition N lies in bucket N % 4, and `streams_in` names a new stream in each given partition. The entry id `N-1` is a
+stream's version N. A "prepare" is the log entry with a part. ETRANSACTIONS lists the holds, and with SETTLE returns how
+many it has ended. A hold is overdue once its transaction's deadline, about a second, has passed."""
 
 import os
 import signal
@@ -82,6 +86,7 @@ def test_reads_of_the_stream_wait_for_its_part(halfway):
 
 
 def test_a_query_of_the_key_waits_for_its_part(halfway):
+    """`{stream}` is that stream's partition key."""
     query = "EQUERY", f"{{{halfway.held}}}"
     readers = halfway.waiting(query, (*query, "BEFORE", "+"), (*query, "BLOCK", 0))
     assert as_dict(halfway.other.ok("EQUERY", f"{{{halfway.free}}}"))["events"], "one of another key doesn't"
@@ -118,6 +123,7 @@ def test_appends_and_deletions_wait_in_their_order(halfway):
     appender, = halfway.waiting(xadd(halfway.held))
     deleter, = halfway.waiting(("XTRIM", halfway.held, "MAXLEN", 1))
     halfway.go_on()
+    # The trim comes last, so it finds three events and removes two.
     assert (halfway.writer.reply(), appender.reply(), deleter.reply()) == ([b"1-1", b"1-1"], b"2-1", 2)
 
 
@@ -166,7 +172,8 @@ def test_the_operator_settles_what_cannot_be_read(start, outcome, length):
 
 @pytest.mark.slow
 def test_the_operator_cannot_contradict_the_commit_record(start):
-    """The transaction waits for bucket 2, so its commit was never sent. Its size keeps the lock from being overdue."""
+    """The transaction waits for bucket 2, so its commit was never sent. Its size keeps the lock from being overdue.
+    Asked for the outcome, the deciding bucket finds no commit record, and rules out a later one."""
     node = start({"append.max_transaction_bytes": 64 << 20})
     first, second, last = streams_in(0, 2, DECIDING)
     with node.client() as writer, node.client() as operator:
@@ -212,6 +219,7 @@ def test_reads_in_a_cluster(tmp_path, next_port):
 
 
 def check_reads(writer, neighbour, stranger):
+    """The three clients are on different nodes. `streams[2]` has the commit record, so its part is stored first."""
     streams = streams_in(0, 1, 2)
     stranger.ok("ECONSISTENCY", "LINEARIZABLE")
     for count in range(1, 40):

@@ -6,7 +6,10 @@ archived. A "generation" is one history of the store, in a folder of its own: th
 begins another.
 
 Nodes have 4 buckets, and upload every 50 ms. `fill_archive(node, rounds, count)` appends `count` events per round,
-waits after each round until they are archived, and returns them in order."""
+waits after each round until they are archived, and returns them in order. `wait_archived` waits until a restore would
+have all that is stored now. `restore` returns a new, unstarted node and the command's output, and `restored_events`
+that node's events. `refused_restore` asserts that no file was left, and returns the exit code and stderr. A position is
+about the nanoseconds since 1970."""
 
 import json
 import random
@@ -70,6 +73,7 @@ def test_a_restore_has_all_events(start: Start, archived: Archived) -> None:
 
 def test_each_object_has_a_salt_of_its_own(archived: Archived) -> None:
     """With a key, the salt is all that keeps two objects from sharing their AES-GCM key and nonce."""
+    # The salt is the last 32 bytes of an object's envelope. No 8 bytes of it may occur twice.
     salts = [path.read_bytes()[16:48] for path in objects(archived.url)]
     assert len(salts) > 4
     assert len({salt[at : at + 8] for salt in salts for at in range(0, 32, 8)}) == 4 * len(salts)
@@ -113,6 +117,7 @@ DAMAGE: dict[str, Callable[[Path], object]] = {
 @pytest.mark.parametrize("damage", [name if name == "flipped" else pytest.param(name, marks=pytest.mark.slow)
                                     for name in DAMAGE])
 def test_damage_is_named_and_never_restored_silently(start: Start, archived: Archived, copy: Path, damage: str) -> None:
+    """`--truncate 1` restores bucket 1 only up to the damage, which here leaves none of its events."""
     first = name_of(middle(copy, 1)).after + 1
     DAMAGE[damage](copy)
     named = "bucket 1 has no objects" if damage == "no bucket" else f"entries {first} to"
@@ -182,6 +187,7 @@ def test_groups_schedules_and_transactions_come_back(start: Start, tmp_path: Pat
 
 @pytest.mark.slow
 def test_until_equals_a_restore_from_a_backup_while_merges_run(start: Start, tmp_path: Path) -> None:
+    """`under_load` runs two writers. Every other cut lies just below an event, and so must leave it out."""
     url, chance = tmp_path / "archive", random.Random(1)
     node = start(archiving(url) | {"segment.size_bytes": 1 << 20})
     with under_load(node, 0.08, 300) as stored:
@@ -212,6 +218,8 @@ def test_until_beyond_the_cut_is_refused(archived: Archived, tmp_path: Path) -> 
 
 @pytest.mark.slow
 def test_without_positions_a_restore_needs_all(start: Start, tmp_path: Path) -> None:
+    """`start_old` starts a store of version 0.2.0. It has no positions, and so no cut, until the first EPOSITION turns
+    them on."""
     url = tmp_path / "archive"
     node = start_old(start, **{"archive.url": url, "archive.interval_ms": 50})
     wait_for("a note", lambda: "positions are off" in node.cli("cluster", "status", "-d", node.dir).stdout, every=0.1)
@@ -243,6 +251,7 @@ def test_an_encrypted_archive_needs_its_key(start: Start, archived: Archived, tm
     key.write_text(ARCHIVE_KEY[::-1])
     before = objects(url)
     node.start()
+    # The metric counts the buckets whose archive has another key or another history. These upload nothing.
     wait_for("the alert's metric", lambda: gauge(node, "archive_diverged") == 4, every=0.1)
     assert "archive.key_file" in node.cli("status", "-d", node.dir).stdout
     node.stop()
@@ -254,6 +263,8 @@ def test_an_encrypted_archive_needs_its_key(start: Start, archived: Archived, tm
 
 @pytest.mark.slow
 def test_a_drill_on_the_same_prefix_destroys_nothing(start: Start, archived: Archived, copy: Path) -> None:
+    """A drill is a trial restore. A generation can't be removed within an hour of its last upload, as its store may
+    still run."""
     before = objects(copy)
     drill = restore(start, copy, config=archiving(copy))[0].start()
     more = fill_archive(drill, 1, 20)
@@ -271,6 +282,8 @@ def test_a_drill_on_the_same_prefix_destroys_nothing(start: Start, archived: Arc
 
 @pytest.mark.slow
 def test_an_old_disk_image_ships_nothing(start: Start, tmp_path: Path) -> None:
+    """The archive has entries that the image lacks, so all 4 buckets have diverged. Errors of the archive are only
+    notes in the status, which still says "nothing is wrong"."""
     url = tmp_path / "archive"
     node, image = start(archiving(url)), start(archiving(url), wait=None)
     stored = fill_archive(node, 1, 100)
@@ -311,6 +324,7 @@ def test_two_stores_on_one_prefix_keep_both_histories(start: Start, tmp_path: Pa
     # Where the two stores' objects end at different entries, only reading them shows the fork.
     while "--end CHAIN" in said:
         assert "disk.error" not in said and len(chains[True]) < 4, said
+        # Each indented line describes one end of a log: word 0 is its hash, and word 6 its position.
         for end in (line.split() for line in said.splitlines() if line.startswith("  ")):
             chains[int(end[6]) >= first_ends].append(end[0].rstrip(":"))
         said = nodes[0].cli("restore", str(url), "--end", ",".join(chains[True]), "-d", str(tmp_path / "tried"),
@@ -335,6 +349,7 @@ def test_the_lag_grows_while_archived_is_away(start: Start, tmp_path: Path) -> N
 
 @pytest.mark.slow
 def test_a_lost_node_waits_for_one_command(start: Start, archived: Archived, copy: Path) -> None:
+    """An empty node whose archive isn't empty begins no new store, but waits for `archive restore`."""
     node = start(archiving(copy), wait=False)
     wait_for("the log", lambda: "sierradb archive restore" in node.log_text())
     with node.client() as client:

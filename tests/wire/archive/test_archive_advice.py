@@ -1,7 +1,10 @@
 """Tests that the archive's error messages name the real cause when S3 or a provider of credentials refuses or is slow.
 
 The archive is a node's continuous backup. All servers are mocks on loopback. `server` acts as S3 for a local folder,
-and a test replaces its `behaviour` to change the replies. IMDS is EC2's instance metadata service."""
+and a test replaces its `behaviour` to change the replies. IMDS is EC2's instance metadata service.
+
+QUICK makes a node upload every 50 ms. `fill_archive` appends events and waits until they are archived, and
+`wait_archive_error` waits until the status has an error with the given text. The "bucket" in messages is S3's."""
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -58,6 +61,8 @@ def test_a_refusal_by_a_host_that_is_named_after_the_bucket_blames_the_endpoint(
 
 @pytest.mark.slow
 def test_a_node_tells_a_missing_object_from_a_refused_one(start, server):
+    """Ceph answers 403 for a missing object too. The node reads its objects back by itself, and must blame the
+    credentials while the object exists, but report a loss once it is gone."""
     def as_ceph(asked):
         answer = server.answer(asked)
         return refusal(403, "AccessDenied") if answer.status == 404 else answer

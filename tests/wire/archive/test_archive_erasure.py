@@ -3,7 +3,11 @@
 `sierradb deletions` shows an erasure as `waits` until its content has left the disks and the archive, and then as
 `gone`. Each payload has a numbered "mark", which the tests search for in the node's files (`on_disk`) and in the
 archive's objects (`marks_in`). `marks.kept()` has the numbers that weren't erased. The archive keeps erased content for
-`archive.undo_ms`. A "generation" is one history in the archive; each restore begins a new one."""
+`archive.undo_ms`. A "generation" is one history in the archive; each restore begins a new one.
+
+QUICK_ERASURE allows deletions, and has compaction follow within 200 ms. `wait_archived` waits until a restore would
+have all that is stored now. `wait_erasure_blocked` waits until only the archive holds the erasures up, for the given
+reason. `marks.shown` returns the marks that clients can read."""
 
 import json
 import os
@@ -42,6 +46,7 @@ def marked(start: Start, url: Path, **more: Any) -> tuple[Node, Marks]:
 
 
 def test_erased_payloads_tags_and_prepares_leave_the_archive(start: Start, tmp_path: Path) -> None:
+    """A transaction over several partition keys logs most of its events twice: first in "prepares"."""
     node, marks = marked(start, tmp_path, undo_ms=0)
     with node.client() as client:
         client.ok("EAPPEND", "tagged", "E", "TAGS", "<mark 9000>")
@@ -85,6 +90,8 @@ def test_until_undoes_a_mistaken_deletion(start: Start, tmp_path: Path) -> None:
 
 
 def test_the_storage_s_own_retention_counts(start: Start, tmp_path: Path) -> None:
+    """`archive.storage_keeps_ms` says how long the storage keeps deleted objects. It counts from the time of a file in
+    the archive, so `age` lets it pass."""
     node, marks = marked(start, tmp_path, undo_ms=0, storage_keeps_ms=HOUR_MS)
     with node.client() as client:
         marks.erase(client, [5])
@@ -102,6 +109,8 @@ def age(folder: Path) -> None:
 
 
 def test_an_old_generation_keeps_an_erasure_open(start: Start, tmp_path: Path) -> None:
+    """The node can't erase in an earlier generation. `archive remove` takes only one that has had no upload for an
+    hour."""
     first, marks = marked(start, tmp_path, undo_ms=0)
     first.stop()
     node = restore(start, tmp_path, config=first.config)[0].start()
@@ -115,6 +124,7 @@ def test_an_old_generation_keeps_an_erasure_open(start: Start, tmp_path: Path) -
 
 
 def test_retention_shrinks_the_archive(start: Start, tmp_path: Path) -> None:
+    """The trims keep 10 of each stream's 100 events. The result is compared with a fresh upload of the same store."""
     url, fresh = tmp_path / "archive", tmp_path / "fresh"
     node = start(archiving(url, undo_ms=0) | QUICK_ERASURE)
     with node.client() as client:
@@ -145,6 +155,8 @@ def size_of(url: Path) -> int:
 
 
 def test_an_erasure_outlasts_a_failover_and_waits_for_a_node(tmp_path: Path, next_port: Callable[[], int]) -> None:
+    """The archive is cleaned only once all replicas have compacted: any of them may lead next, and upload what it
+    has."""
     url, marks = tmp_path / "archive", Marks(PEOPLE, 2000)
     cluster = three_nodes(tmp_path, next_port)
     for node in cluster.nodes:

@@ -1,8 +1,14 @@
 """Tests that a node notices when its archive (the continuous backup) can't be restored, says so, and repairs it.
 
-The node "scrubs" the archive by reading its objects back, and uploads again what is corrupt, missing or in cold
-storage. The tests harm the archive, and watch the status, the metrics and the log. A "generation" is the folder of one
-history of the store; the first is `initial`. tests/crash/breakages has more such cases."""
+The node "scrubs" the archive by reading its objects back, and uploads again what is corrupt or missing. It does so for
+objects in cold storage too, but by default only once a day. The tests harm the archive, and watch the status, the
+metrics and the log. A "generation" is the folder of one history of the store; the first is `initial`.
+tests/crash/breakages has more such cases.
+
+The "recovery point" is the newest moment that a restore would reach, and the metric `archive_unrestorable` is 1 while
+there is none. The archive's errors are only notes in the status, which still says "nothing is wrong", since the store
+itself works. QUICK makes a node upload every 50 ms. `wait_archived` waits until a restore would have all that is stored
+now. `objects(folder, N)` lists the objects of bucket N, one of the store's logs, oldest first."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -46,6 +52,7 @@ def wait_repaired(node: Node) -> None:
 
 
 def test_a_corrupt_object_is_named_and_replaced(start: Start, tmp_path: Path) -> None:
+    """`archive_damaged` stays 1 for an hour after the finding, although the object is replaced."""
     node = start(SCRUBBING | {"archive.url": tmp_path})
     fill(node)
     wait_status(node, r"recovery point is \d\.\ds old")
@@ -72,6 +79,7 @@ def test_a_removed_generation_is_named_and_uploaded_again(start: Start, tmp_path
 
 
 def test_a_new_url_is_no_loss_and_has_no_backup_at_first(start: Start, tmp_path: Path) -> None:
+    """The first upload has 4 MB to send at 64 KiB/s, which takes about a minute."""
     node = start(QUICK | {"archive.url": tmp_path / "old", "bucket.count": 1})
     with node.client() as client:
         append(client, EVENTS * 10, "x" * 10000)
@@ -84,6 +92,7 @@ def test_a_new_url_is_no_loss_and_has_no_backup_at_first(start: Start, tmp_path:
 
 
 def test_cold_objects_are_uploaded_again_only_once(start: Start, proxy: Proxy) -> None:
+    """The second time, the objects stay cold, and the archive can't be restored."""
     node = start(SCRUBBING | proxy.server.config("shop", proxy.port) | {"bucket.count": 1})
     root = proxy.server.root / "bucket/shop"
     fill(node)
@@ -111,6 +120,8 @@ def test_the_recovery_point_stands_still_while_nothing_can_be_read(start: Start,
 
 
 def test_an_erasure_that_needs_an_operator_shows_in_a_metric(start: Start, tmp_path: Path) -> None:
+    """An erasure (here DEL) is complete only when its content has left the archive too. The node can't erase in another
+    generation, so any object there, even an empty file, blocks it."""
     node = start(QUICK | {"archive.url": tmp_path, "deletion.streams": "*", "deletion.within_ms": 200})
     fill(node, 1)
     assert gauge(node, "archive_erasures_stuck") == 0

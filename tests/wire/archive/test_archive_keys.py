@@ -3,7 +3,11 @@
 `archive.key_file` has the key for new objects, and `archive.old_keys_file` has further keys for reading. After a
 restart with a new key, the node replaces the objects of the old one. Each object's name has its key's id. The node must
 report a key that leaves its file while objects need it. A "generation" is one history in the archive: the first is
-`initial`, and each restore begins another."""
+`initial`, and each restore begins another.
+
+QUICK makes a node upload every 50 ms. `fill_archive(node, rounds, count)` appends events, waits until they are
+archived, and returns them. `restored_events` restores a new node and returns its events, and `refused_restore` returns
+the exit code and stderr. `wait_archive_error` waits until the status has an error with the given text."""
 
 import os
 import shutil
@@ -44,6 +48,7 @@ def test_a_key_is_rotated_and_retired(start, tmp_path):
 
     # `mixed` becomes an archive in which only the new entries were uploaded with the new key.
     for bucket in range(4):
+        # `last` is the index of an object's last log entry.
         end = max(name_of(path).last for path in objects(mixed, bucket))
         for path in objects(url, bucket):
             if name_of(path).last >= end:
@@ -127,6 +132,7 @@ def test_the_list_names_the_key_of_an_earlier_generation(start, tmp_path):
     first.stop()
     (old_id,) = key_ids(url)
     assert "needs the key" not in first.cli("archive", "list").stdout
+    # `archive remove` takes only a generation that has had no upload for an hour.
     for path in url.rglob("*"):
         os.utime(path, (1e9, 1e9))
 

@@ -2,7 +2,11 @@
 
 The archive, the cluster's continuous backup, keeps a list of the members and their addresses in GENERATION/members. A
 generation is one history of the store: the first is `initial`, and each restore begins another. A restore contacts the
-listed members. It refuses if one still runs with its data, or if one is silent and isn't named with `--lost`."""
+listed members. It refuses if one still runs with its data, or if one is silent and isn't named with `--lost`.
+
+A node with an empty directory and a non-empty archive waits for that command. `cluster add` lets further nodes join.
+`wait_archived` waits until a restore would have all that is stored now. The "secret" is what a cluster's nodes prove to
+each other."""
 
 import json
 import os
@@ -208,6 +212,7 @@ def test_silent_members_must_be_named_and_are_then_missed(three):
 
 @pytest.mark.slow
 def test_an_older_archive_has_its_members_in_the_logs(three, url):
+    """Without a list, the restore finds the members' indexes in the logs, but can't contact them."""
     first = three[0]
     for node in three:
         node.kill()
@@ -223,6 +228,8 @@ def test_an_older_archive_has_its_members_in_the_logs(three, url):
 
 @pytest.mark.slow
 def test_a_refused_node_rejoins_as_advised_and_drops_its_download(three, url):
+    """The copy of the archive has no list, so the restore learns of the other members only after its download, which is
+    in `.incoming`."""
     first, second, _ = three
     first.kill()
     older = shutil.copytree(url, url.with_name("older"), ignore=shutil.ignore_patterns("members", "*.part"))
@@ -316,6 +323,7 @@ def test_the_list_is_encrypted_rotated_verified_and_removed(make, url, tmp_path)
     wait_for("a list", lambda: lists_in(url))
     for node in nodes:
         node.stop()
+    # A list is named NUMBER-KEYID-RANDOM, and the key id 0 means unencrypted.
     old_id = lists_in(url)[0].name.split("-")[1]
     assert old_id != "00000000" and not any(b"127.0.0.1" in path.read_bytes() for path in lists_in(url))
 
@@ -337,6 +345,7 @@ def test_the_list_is_encrypted_rotated_verified_and_removed(make, url, tmp_path)
     start_empty(first, second)
     assert restore(first).returncode == 0
     wait_archived(first.wait_ready())
+    # `archive remove` takes only a generation that has had no upload for an hour.
     for old in (url / "initial").rglob("*"):
         os.utime(old, (0, 0))
     first.cli("archive", "remove", "initial", "-d", first.dir)

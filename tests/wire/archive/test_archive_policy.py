@@ -1,7 +1,10 @@
-"""Tests that the IAM policy printed in docs/operate/s3.md suffices for archiving, and read-only access for a restore.
+"""Tests that the IAM policy printed in docs/operate/s3.md suffices for archiving (a node's continuous backup), and
+read-only access for a restore.
 
 A local MinIO enforces the policy on a session from its STS. `erase_some` archives events in a versioned bucket, and
-erases some. The node must then get as far as listing the old versions that keep the erasure from completing."""
+erases some. The node must then get as far as listing the old versions that keep the erasure from completing.
+`wait_erasure_blocked` waits until `sierradb deletions` gives that reason. With read-only access, a restore must
+succeed, while an upload is refused and changes nothing."""
 
 import json
 import re

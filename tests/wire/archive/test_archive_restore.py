@@ -5,7 +5,13 @@ The archive is a node's continuous backup. It has each bucket's log as "objects"
 and a later attempt continues from there.
 
 `source` has 1200 events in 4 buckets, archived in 12 rounds. `server` is a mock of S3 with a copy of that archive, and
-a test replaces its `behaviour` to inject faults."""
+a test replaces its `behaviour` to inject faults.
+
+QUICK makes a node upload every 50 ms, and `wait_archived` waits until a restore would have all that is stored now.
+`name_of` parses an object's name: it has the log entries in (`after`, `last`], `size` is their bytes, and `last_chain`
+the log's hash at `last`. `--until` restores up to a position, `--all` also what lies beyond the cut, and `--truncate N`
+accepts that bucket N ends early. After an erasure, the node uploads an object again without the content, and keeps the
+older copy for `archive.undo_ms`, so that `--until` can undo the erasure."""
 
 import json
 import os
@@ -167,6 +173,7 @@ def test_cold_objects_are_to_be_thawed_not_given_up(source: Source, server: Fold
 
 
 def test_a_failed_restore_starts_no_store_and_resumes(source: Source, server: FolderServer, target: Target) -> None:
+    """Buckets are downloaded in order, so a failure in bucket 3 leaves the others complete."""
     late = late_objects(server.folder)
     assert "The download is kept" in target.fail_at(late[3:])
     with pytest.raises(StartError, match="was interrupted: do it again"):
@@ -209,6 +216,8 @@ def test_a_killed_restore_resumes_inside_a_segment(source: Source, server: Folde
     assert target.events() == source.stored
 
 
+# Harm to one bucket's download. `repair/data.evts` is the segment (log file) being written, and the journal records
+# which objects the entries came from.
 TEARS: dict[str, Callable[[Path], object]] = {
     "a bit of a sealed segment": lambda log: flip(log / "segments/0000000001/data.evts"),
     "its header": lambda log: flip(log / "segments/0000000000/data.evts", 0.0002),
@@ -235,6 +244,7 @@ def test_what_is_torn_is_downloaded_again(source: Source, server: FolderServer, 
 
 def test_other_options_apply_to_the_kept_download(source: Source, server: FolderServer, target: Target) -> None:
     target.fail_at(late_objects(server.folder)[3:], "--all")
+    # Positions are about nanoseconds, so this one is 1,000 s beyond the archive's end, and is refused.
     assert "The download is kept" in target.restore("--until", source.stored[-1].position + 10**12, check=False)
     said = target.restore("--until", source.stored[300].position, "--buckets", 8)
     assert f"left out: {len(source.stored) - 301}." in said and not target.fetched(1)
@@ -265,6 +275,7 @@ def test_a_kill_at_any_later_step_keeps_the_download(source: Source, server: Fol
         server.downloads.clear()
         inject = ["strace", "-o", os.devnull, "-e", f"inject=fsync:signal=KILL:when={sync}"]
         subprocess.run([*inject, *words], env=target.node.environment(), capture_output=True, check=False)
+        # After the first try, only the object with the store's settings is fetched.
         assert sync == 1 or len(server.downloads) == 1
         if Path(target.node.dir, "meta.json").exists():
             break
@@ -367,6 +378,7 @@ def erase(start: Start, folder: Path, before: Callable[[], object] = lambda: Non
         first = set(objects(folder))
         older = [path for path in first if has_mark(path, 9)]
 
+    # Mark 1 is in the stream of mark 9, so a new object with it is the rewritten one.
     def replaced() -> list[Path]:
         return [path for path in objects(folder) if path not in first and has_mark(path, 1)]
 
@@ -386,6 +398,7 @@ FAULTS: dict[str, Callable[[FolderServer, list[Path]], object]] = {
 
 @pytest.mark.parametrize("fault", FAULTS)
 def test_an_older_copy_is_used_and_erased_again(start: Start, server: FolderServer, target: Target, fault: str) -> None:
+    """The older copy brings mark 9 back, but the restored log has its erasure. `wait_gone` waits for its compaction."""
     erased = erase(start, server.folder)
     FAULTS[fault](server, erased.newer)
     said = target.restore()
@@ -417,6 +430,8 @@ def test_a_corrupt_older_copy_costs_only_the_undo(start: Start, server: FolderSe
 @pytest.mark.parametrize("change", ["an erasure", "--until is added", "--until is left out"])
 def test_a_resumed_restore_has_the_content_of_a_fresh_one(start: Start, server: FolderServer, target: Target,
                                                           change: str) -> None:
+    """`--truncate 99` fails only after the download. `--until` prefers the older copy, so each change makes the kept
+    download stale."""
     def fail_at_the_end(*options: object) -> None:
         said = target.restore("--truncate", 99, *options, check=False)
         assert "there is no bucket 99" in said and "The download is kept" in said

@@ -2,7 +2,11 @@
 
 All servers are mocks on loopback. `storage` is an S3 that checks each signature, and `server` is its HTTP front.
 `provider` issues temporary credentials as STS, a container's agent or EC2's metadata service would, and lists them in
-`issued`. Secrets contain "hush", so that a test can check that no output shows them."""
+`issued`. Secrets contain "hush", so that a test can check that no output shows them.
+
+`provider.expire()` makes the storage refuse all credentials issued so far, and `provider.token` is the identity that
+the provider demands. QUICK makes a node upload every 50 ms, by its process `archived`. `fill_archive` appends events
+and waits until they are archived."""
 
 import contextlib
 import subprocess
@@ -108,6 +112,7 @@ def test_a_role_is_renewed_at_once_when_it_has_expired(start, config, server, pr
 
     with server.behaving(expire_at_a_download):
         assert "All is well" in run("verify", URL)
+    # The node renewed once. `verify` got credentials of its own, and renewed them once.
     assert len(provider.issued) == count + 3
 
 

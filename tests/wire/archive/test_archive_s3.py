@@ -3,7 +3,12 @@
 The tests cover paged listings, outages, credentials, TLS, corruption and erasure. The proxy also counts requests by
 kind, and its behaviour `page` cuts listings into pages of three keys. `fill_archive(node, rounds, count)` appends
 events, waits until they are archived, and returns them. Tests of erasure search the objects for numbered "marks" in the
-payloads. An erasure is "gone" once no object, and no old version of one, has its content."""
+payloads. An erasure is "gone" once no object, and no old version of one, has its content.
+
+QUICK makes a node upload every 50 ms, by its process `archived`. `under_load` runs two writers, and collects their
+events. `erase_some` starts a node, archives 500 marks, and erases some: `marks.kept()` has the others.
+`wait_erasure_blocked` waits until only the archive holds the erasures up, for the given reason. A `clean` marker is an
+object by which the node records a listing without erased content."""
 
 import queue
 import re
@@ -83,6 +88,7 @@ def test_a_restore_by_pages_of_three_keys(start: Start, proxy: Proxy, config: di
         node.stop()
         stored += fill_archive(node.start(), 1, 100)
         node.kill()
+        # With scrubbing off, a node reads no object, even after a restart: their names tell it enough.
         assert proxy.requests["GET"] == 0
         assert "All is well" in node.cli("verify", config["archive.url"]).stdout
         assert restored(start, config) == stored
@@ -94,6 +100,7 @@ def test_appends_go_on_whatever_the_storage_does(start: Start, proxy: Proxy, con
     def delay(request: Request) -> Reply | None:
         return late.put(request) if request.method == "PUT" else proxy.forward(request)
 
+    # Each pair is a behaviour of the proxy, and a text that the status must then show. None breaks the connection.
     troubles = [
         (lambda _: None, "127.0.0.1"),
         (lambda _: refusal(503, "SlowDown"), "503 SlowDown"),
@@ -114,6 +121,7 @@ def test_appends_go_on_whatever_the_storage_does(start: Start, proxy: Proxy, con
                 if named:
                     wait_archive_error(node, named)
                 assert len(stored) > count
+                # Errors of the archive are only notes in the status.
                 assert "nothing is wrong" in node.cli("cluster", "status", "-d", node.dir).stdout
         while not late.empty():
             proxy.forward(late.get())
@@ -217,6 +225,8 @@ def is_gone(node: Node) -> bool:
 
 @pytest.mark.parametrize("hides_versions", [False, True])
 def test_erasure(start: Start, server: Server, proxy: Proxy, config: dict[str, Any], hides_versions: bool) -> None:
+    """If the storage hides its old versions, an erasure waits until `archive.storage_keeps_ms` says how long they
+    last."""
     def hide(request: Request) -> Reply | None:
         return refusal(403, "AccessDenied") if request.target.endswith("versions=") else proxy.forward(request)
 
@@ -238,6 +248,7 @@ def test_erasure(start: Start, server: Server, proxy: Proxy, config: dict[str, A
 def test_gone_waits_for_old_versions(
     start: Start, server: Server, proxy: Proxy, config: dict[str, Any], keeps_ms: int
 ) -> None:
+    """The test plays the lifecycle rule, but at first spares one version with erased content."""
     def versions_now() -> dict[str, set[int]]:
         return {target: marks_of(server.ok("GET", target)) for target in versions_of(server, bucket_of(config))}
 

@@ -1,8 +1,10 @@
 """Tests that each kind of request from the archive (the continuous backup) to S3 has a correct SigV4 signature.
 
 `cloud.Storage` is a mock of S3. It computes each signature again with botocore, and collects the mismatches in
-`wrongly_signed`. The second test erases events, because only that makes the node ask for versioning and old
-versions."""
+`wrongly_signed`. The second test erases events, because only that makes the node ask for versioning and old versions.
+That test also uploads more objects than fit a page of the mock's listing (PAGE_KEYS), and runs with and without
+`archive.storage_keeps_ms`. `marks` stores and erases numbered events. A request's `described_by` has the headers that
+its signature must cover."""
 
 import pytest
 from shared.archive_erasure import PEOPLE, QUICK_ERASURE

@@ -1,7 +1,9 @@
 """Tests that a stopping node either completes its archive (the continuous backup), or warns that it couldn't.
 
 Complete means that a restore without options has all acknowledged events. Such a restore ends at the last "cut", a
-position up to which all buckets are uploaded. The process `archived` does the uploads."""
+position up to which all buckets are uploaded. The process `archived` does the uploads. A node waits for them for half
+of `supervisor.stop_timeout_ms`. A cut needs the leaders of all buckets (the store's logs), so a node without a quorum
+can take none. `restored_events` restores a new node from the archive, and returns its events."""
 
 import contextlib
 import json
@@ -99,6 +101,7 @@ def test_a_node_under_load_takes_no_append_after_its_last_cut(start, tmp_path):
 
 @pytest.mark.parametrize("refusal", [(503, "SlowDown"), (403, "AccessDenied")])
 def test_a_stop_outlasts_errors_and_ends_a_backoff(start, server, reach, refusal):
+    """The storage refuses the next 30 requests, and the stop must still complete the archive."""
     node = started(start, reach | AT_STOPS | {"archive.url": URL})
     stored, refusals = store(node), [s3.refusal(*refusal)] * 30
 
@@ -124,6 +127,7 @@ def test_a_storage_that_stays_down_is_named_and_the_next_start_uploads(start, se
 
 
 def test_a_backlog_that_takes_too_long_is_named(start, tmp_path):
+    """18 MB at 1 MiB/s take longer than the stop may wait."""
     node = started(start, archiving(tmp_path, bytes_per_s=1 << 20) | AT_STOPS | IMPATIENT)
     store(node, 600, "x" * 30000)
     assert "supervisor.stop_timeout_ms" in stop(node, "signal")
@@ -140,6 +144,7 @@ def test_a_stop_starts_an_archived_that_has_crashed(start, tmp_path):
     node = started(start, archiving(tmp_path) | AT_STOPS)
     stored = store(node)
     node.kill_child("archived")
+    # The supervisor logs `again_in_ms` when it schedules a restart.
     wait_for("the crash is noticed", lambda: "again_in_ms" in node.log_text())
     assert not stop(node, "signal")
     assert restored_events(start, tmp_path) == sorted(stored)

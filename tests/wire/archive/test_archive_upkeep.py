@@ -3,7 +3,10 @@
 The archive is the continuous backup. It uploads the log as small objects of level 0, merges many of them into one of a
 higher level, and deletes the inputs. An object's name begins with `after`, the log index before its first entry. The
 mock of S3 blocks only the deletion or the merged upload of the objects that begin the log. The test appends until a
-later range is merged, and its inputs are deleted."""
+later range is merged, and its inputs are deleted.
+
+A bucket is one log of the store, and this node has one. It merges 100 objects at a time, and QUICK makes it upload one
+every 50 ms. `wait_archived` then shows that uploads have gone on, too."""
 
 import pytest
 from support import cloud, s3

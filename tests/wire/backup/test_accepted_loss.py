@@ -40,7 +40,7 @@ PAYLOAD_BYTES = 1000
 
 
 def stream(prefix, partition):
-    """Even partitions are in bucket 0, which the tests harm."""
+    """Names a stream in this partition. Even partitions are in bucket 0, the log that the tests harm."""
     return ids.stream_in_partition(prefix, partition, PARTITIONS)
 
 
@@ -219,7 +219,7 @@ def harm(path, how):
     """Harms a segment, and returns the marks that may be affected.
 
     "corrupt" zeroes 3000 bytes amid its entries, "front" zeroes its header and first entries, "cut" truncates it to
-    half, and "missing" removes it."""
+    half, and "missing" removes it. The entries begin at byte 12288, after the header and two checkpoints."""
     size = Path(path).stat().st_size
     used = len(Path(path).read_bytes().rstrip(b"\0"))
     if how in ("corrupt", "front"):
@@ -341,6 +341,7 @@ def test_all_that_is_intact_works_again(
         ]
     else:
         assert lost
+    # Each "Got" was committed with a "Paid" in bucket 1, so its loss leaves half a transaction.
     halved = {
         store.events[place]["transaction_id"]
         for place in lost

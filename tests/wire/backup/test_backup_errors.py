@@ -1,7 +1,11 @@
 """Tests that `backup` and `restore` never mistake a file that they can't read for one that isn't there.
 
 strace first lists a command's system calls of some kinds. The command then runs once for each of those calls, with that
-call failing with EIO. Every run must either report an error and exit with 1, or do all of its work."""
+call failing with EIO. Every run must either report an error and exit with 1, or do all of its work.
+
+A store has a log for each bucket, in segment files named data.evts. `count_events` counts the numbered payloads in
+those files, of which the store has EVENTS. A backup lists its files in SHA256SUMS, and describes itself in backup.json.
+A restore works in DIR/restoring."""
 
 import json
 import re
@@ -139,7 +143,8 @@ def test_a_restore_fails_or_is_complete(node, backup, tmp_path, calls):
 
 @pytest.mark.slow
 def test_a_restore_skips_no_log_that_it_cannot_read(node, backup, tmp_path):
-    """A restore searches the logs for groups, transactions, timers and the highest position."""
+    """A restore searches the logs for groups, transactions, timers and the highest position. `--until` is just below
+    the last event's position, so that event is left out."""
     folder = tmp_path / "data"
     end = int(json.loads((backup / "backup.json").read_text())["position"])
     words = ["restore", backup, "-d", folder, "--until", str(end - 1)]
@@ -167,6 +172,7 @@ def test_a_restore_truncates_no_log_that_it_cannot_read(node, backup, tmp_path):
 
 @pytest.mark.slow
 def test_a_restore_mixes_no_histories_that_it_cannot_compare(start, node, backup, tmp_path):
+    """Two restored copies each get another event, so their backups must be refused together."""
     folder, backups = tmp_path / "data", []
     for _ in range(2):
         copy = start(CONFIG, wait=None)
@@ -224,7 +230,8 @@ def test_a_restore_takes_no_unreadable_directory_for_empty(node, backup, tmp_pat
 
 
 def test_a_start_keeps_the_restored_data(start, node, backup, tmp_path):
-    """The node's partition count differs from the store's, so each start exits after it has moved the data in."""
+    """The node's partition count differs from the store's, so each start exits after it has moved the data in.
+    `.restored` is where `archive restore` leaves its result for the node."""
     folder, restored = tmp_path / "data", tmp_path / "restored"
     node.cli("restore", str(backup), "-d", str(restored))
 

@@ -1,8 +1,9 @@
 """Tests a backup that copies the active segment while the bucket seals it, which makes the file shorter.
 
-strace stops the backup at its stat calls, and `looks` selects the call. Meanwhile the test appends until the segment is
-sealed, and then resumes the backup. The backup must succeed, and restore the event from before. The "point" is the
-place in the log at which the backup has decided to end."""
+A bucket's log is a series of preallocated segment files, and sealing cuts off the unused end. strace stops the backup
+at its stat calls, and `looks` selects the call. Meanwhile the test appends until the segment is sealed, and then
+resumes the backup. The backup must succeed, and restore the event from before. The "point" is the place in the log at
+which the backup has decided to end."""
 
 import os
 import signal
@@ -46,8 +47,8 @@ def test_sealed_after_so_many_looks_at_its_size(start: Callable[..., Node], tmp_
 def test_nothing_behind_the_point_is_copied_if_a_later_segment_is_sealed(
     start: Callable[..., Node], tmp_path: Path, looks: int
 ) -> None:
-    """The backup stops at each stat: first of the folder, once it has chosen its point, and then of the next
-    segment."""
+    """The backup stops at each stat: first of the folder, once it has chosen its point, and then of the next segment.
+    The test seals segment 0 at the first stop, and segment 1 after `looks` stops."""
     with start(CONFIG) as node, node.client() as client:
         client.ok("EAPPEND", "before", "Stored", "PAYLOAD", "x" * 1000)
         [[first]] = node.segments().values()

@@ -4,7 +4,11 @@ commands say what may be missing.
 The first half harms the files of a single node. The second half destroys nodes of a cluster. Most tests then back up
 what is left, and restore it. A backup that may lack events exits with 1, and has "incomplete" in its name. `restore
 --truncate N` cuts bucket N's log before its first loss. Every store has two buckets, and KEYS has a partition key for
-each."""
+each.
+
+A bucket's log is a series of segment files, and meta.json has the store's settings. `sierradb verify` checks all of a
+store's files. An event's version counts from 0 in its stream, so the version that a new append gets tells how many
+events have survived."""
 
 import json
 import os
@@ -136,6 +140,7 @@ def test_a_corrupt_segment_makes_an_incomplete_backup_that_removes_none(stored, 
 
 @pytest.mark.slow
 def test_incomplete_backups_are_neither_trusted_nor_counted(single, tmp_path):
+    """`--keep 2` removes only the oldest complete backup. `linked_files` counts hard links into an earlier backup."""
     segment = single.segments()[0][1]
     intact = Path(segment).read_bytes()
     spoil_event(segment)
@@ -186,6 +191,7 @@ def harm(node, how):
     elif how == "last sealed":
         lost = [spoil_event(path)]
     else:
+        # A segment begins with a header of 4 KiB and a checkpoint, and ends with a footer. None of them has events.
         flip(path, {"header": 20, "checkpoint": 4096 + 20, "footer": os.path.getsize(path) - 20}[how])
     return lost
 
@@ -233,6 +239,7 @@ def test_a_block_that_the_disk_cannot_read_is_left_out(single, tmp_path):
     assert done.returncode == 1 and "segment 1 is corrupt" in done.stderr, done
     data = Path(segment).read_bytes()
     copy = Path(done.stdout.split(":")[0], os.path.relpath(segment, single.dir))
+    # The copy has zeros in place of the one block of 4 KiB whose read has failed twice.
     assert copy.read_bytes() in [data[:at] + bytes(4096) + data[at + 4096 :] for at in (0, 65536)]
 
 
@@ -346,6 +353,8 @@ def test_the_only_replica_answers_clients_of_other_nodes(cluster):
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [2, 3])
 def test_each_of_two_replicas_may_lose_its_disk(cluster, count):
+    """The emptied replica leaves the voters and returns, which logs two changes for each bucket that the two nodes
+    share."""
     nodes = cluster(count, 2)
     store(nodes[0], 0)
     pair = holders(nodes, 0)
@@ -386,6 +395,7 @@ def test_the_survivors_of_a_lost_quorum_have_every_acknowledged_event(cluster, s
     for path, done in made:
         assert done.returncode == 1 and "may lack its last events" in done.stderr and "incomplete" in path.name
     restored, done = restore(start, COUNTS, *(path for path, _ in made))
+    # There is one warning for each bucket.
     assert done.returncode == 0 and done.stderr.count("may lack its last events") == 2
     assert next_versions(restored) == [2, 2]
 
@@ -407,6 +417,7 @@ def test_buckets_without_a_survivor_do_not_hold_up_the_others(cluster, start, tm
 
 @pytest.mark.slow
 def test_an_emptied_node_has_nothing_to_back_up_but_its_quarantined_logs(cluster, start, tmp_path):
+    """A replica moves a log that it can't repair to `damaged-1`, and begins an empty one."""
     nodes = cluster(3, 3)
     nodes[2].stop()
     store(nodes[0], 0)

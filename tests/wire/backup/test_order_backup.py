@@ -6,7 +6,11 @@ Of each 4096 positions, the buckets 0, 2, 1 and 3 own one quarter each, their "l
 promises that its bucket stores no further event up to a position.
 
 `append` and `under_load` give the stored events as tuples that sort by position. `start_old` starts a store of version
-0.2.0, whose events have no positions."""
+0.2.0, whose events have no positions.
+
+`backup` returns the command's JSON. `restore` returns a new, unstarted node and the output. `refused_restore` asserts
+that no file was left, and returns the exit code and stderr. `dump_file` parses `sierradb dump` of a segment, a file of
+a bucket's log. EPOSITION returns the end of the order, and turns positions on in an old store."""
 
 import datetime
 import json
@@ -169,6 +173,8 @@ def test_until_says_why_it_refuses(saved: Any, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_each_restored_log_begins_above_all_that_was_read(start: Start, saved: Any) -> None:
+    """A restore ends each log with a segment that has only a bound, so that no position is used twice. Bucket 0 also
+    records the store's new history, in an entry of the kind "groups"."""
     node, stored, path = saved
     lines = [line for file in Path(path).rglob("data.evts") for line in dump_file(node, file)]
     high = max(int(line["position"]) for line in lines if "position" in line)
@@ -191,6 +197,7 @@ def test_dump_shows_positions(saved: Any) -> None:
     positions = [int(line["position"]) for line in dump_file(node, first) if line["type"] == "event"]
     assert positions == [event.position for event in stored if event.position % 4096 < 1024][: len(positions)]
     assert f", position {positions[0]}\n" in node.cli("dump", first).stdout
+    # Line 1 of a dump is the segment's checkpoint: the bucket's state when the segment began.
     assert "high" not in dump_file(node, first)[1]
     checkpoint = dump_file(node, second)[1]
     assert int(checkpoint["reached"]) == positions[-1] <= int(checkpoint["high"])
@@ -211,6 +218,8 @@ def test_a_transaction_is_never_cut(start: Start, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_groups_are_as_they_were_at_the_cut(start: Start, tmp_path: Path) -> None:
+    """An acknowledgement has no position. A cut at the backup's end keeps them all, but an earlier one undoes those
+    that follow a bucket's last restored event."""
     node = start(SMALL_SEGMENTS)
     with node.client() as client:
         client.ok("XGROUP", "CREATE", "$all", "workers", "0")
@@ -297,6 +306,7 @@ def test_an_upgraded_store_keeps_its_format(start: Start, tmp_path: Path) -> Non
     assert "bound" not in node.cli("dump", restored.segments()[0][-1]).stdout
     with node.client() as client:
         before = read_all(client)
+        # The read of `$all` has turned positions on. FLOOR - 1 is the end of a store in which no event has one yet.
         assert backup(node, tmp_path)["position"] == str(FLOOR - 1)
         stored = append(client, order_events(3))
     restored = restore(start, backup(node, tmp_path)["path"], "--until", stored[0].position, config=node.config)[0]
@@ -317,6 +327,8 @@ def test_a_stopped_single_node_is_a_cut(start: Start, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_until_in_a_corrupt_log(start: Start, tmp_path: Path) -> None:
+    """A cut beyond the corrupt segment needs nothing from it. An earlier cut needs `--truncate`, which drops bucket 0
+    from the corruption on."""
     node = start(SMALL_SEGMENTS)
     with node.client() as client:
         stored = append(client, order_events(2500), "x" * 1000)

@@ -2,7 +2,13 @@
 
 Most tests restore `saved`: the backup of a cluster with 4 buckets and 32 partitions, whose logs span several Raft terms
 and have transactions and consumer groups. The fixture also records the old cluster's replies to a broad set of reads,
-and the new store must give the same. Tests of erasure search the files for numbered "marks" in payloads."""
+and the new store must give the same. Tests of erasure search the files for numbered "marks" in payloads.
+
+A bucket is a group of partitions with one log, so a division moves partitions to new logs, and renumbers the entries.
+`everything` yields (command, reply) for all events, streams and groups, and `difference` tells what a new reply lacks
+or has changed. `shop(n)` makes n events over all buckets, and `read_all` reads all events in the global order.
+`marks.kept()` has the marks that weren't erased, and `wait_gone` waits until compaction has removed the others.
+`refused_restore` asserts that no file was left, and returns the exit code and stderr."""
 
 import json
 import os
@@ -230,6 +236,7 @@ def test_segments_keep_their_age_and_take_little_more_space(start: Start, large:
         return [Path(file).read_bytes()[88:96] for file in paths]  # begun_ms of struct segment_header
 
     for bucket, paths in node.segments().items():
+        # New bucket N has a part of the partitions of old bucket N % 4.
         parents = ages(old.segments()[bucket % 4])
         assert len(set(parents)) > 5 and ages(paths)[: len(parents) - 1] == parents[:-1]
 
@@ -278,6 +285,7 @@ def test_erasures_are_carried_out_and_told_as_gone(start: Start, tmp_path: Path)
         lines = one.cli("deletions", "--json", "-d", one.dir).stdout.splitlines()
         return sorted(str(json.loads(line) | {"entry": 0, "on_disk": 0, "waits_for": 0}) for line in lines)
 
+    # `sierradb deletions` has a row for each erased mark, and one for the trim.
     assert rows(node) == rows(old) and len(rows(node)) == len(marks.erased) + 1
     node.stop()
     assert on_disk(node.dir) == marks.kept()
@@ -286,6 +294,7 @@ def test_erasures_are_carried_out_and_told_as_gone(start: Start, tmp_path: Path)
 
 @pytest.mark.parametrize("count", [0, 333])
 def test_with_until(start: Start, saved: Shop, count: int) -> None:
+    """A transaction that begins before the cut is restored whole, so `wanted` may have more than `count` events."""
     until = saved.ordered[count].position - 1
     with restore(start, saved.backup, "--until", until)[0].start().client() as client:
         wanted = read_all(client)

@@ -1,7 +1,9 @@
 """Tests that `restore` reports how it has understood `--until`, and refuses backups of different histories.
 
 `--until` takes a time, or a position in the global order, which is milliseconds * PER_MS plus a counter. A store's
-history forks when two restored copies of it both get new events."""
+history forks when two restored copies of it both get new events. KEYED is a stream with an explicit partition key, the
+UUID in braces. `MS-0` is a position written as a Redis id. A time beyond the backup's beginning (`begun_ms`) is
+refused, as the backup may lack events up to it."""
 
 import datetime
 import hashlib
@@ -66,6 +68,7 @@ def test_a_time_between_the_last_event_and_the_backup_restores_everything(idle, 
         assert "restored 2 events" in done.stdout and "after the last event" in done.stdout and done.stderr == ""
     begun_ms = json.loads(Path(path, "backup.json").read_text())["begun_ms"]
     assert "Name a later backup" in restore(node, tmp_path / "late", path, "--until", utc(begun_ms + 1)).stderr
+    # A bare number is a position. One that looks like milliseconds is refused, with a hint.
     assert f"--until {quiet_ms}-0" in restore(node, tmp_path / "ms", path, "--until", quiet_ms).stderr
 
 
@@ -94,4 +97,5 @@ def test_backups_of_different_histories_are_refused(idle, start, tmp_path, parti
         paths.append(backup(restored, tmp_path / "backups"))
     done = restore(node, tmp_path / "both", *paths)
     assert done.returncode == 1 and "different histories" in done.stderr and not (tmp_path / "both").exists()
+    # A backup that continues another one's history may be combined with it.
     assert "restored 3 events" in restore(node, tmp_path / "continued", paths[1], origin).stdout

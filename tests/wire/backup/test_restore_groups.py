@@ -4,7 +4,9 @@ A group on a category has state in every bucket. Its changes are logged in each,
 order. So a bucket without a later event can't tell whether a change precedes the cut, the position given to `--until`.
 The restore must match such a change with the same one in a bucket that can tell.
 
-Each test starts with the group `g` on KEY, and 200 unread events in all buckets."""
+Each test starts with the group `g` on KEY, and 200 unread events in all buckets. A bucket is one log of the store, and
+KEY selects the streams `order-...`. `group.drain()` reads and acknowledges all events, and `group.read_all` only reads
+them. The node also uploads to an archive, its continuous backup."""
 
 import json
 from collections.abc import Callable
@@ -126,6 +128,7 @@ def test_the_same_change_after_the_cut_is_undone_and_named(start: Start, node: N
     made, said = restored(start, node, "backup", until)
     assert said.count(f'XGROUP CONFIG "{KEY}" "g"') == said.count(f'XGROUP SETID "{KEY}" "g"') == 1
     with made.start().client() as client:
+        # The settings are those at the cut, and all events are unread, as `replay` left them.
         assert state_of(client)[::3] == (settings, EVENTS)
 
 
@@ -145,6 +148,7 @@ def test_a_doubtful_match_keeps_no_later_acknowledgement(start: Start, node: Nod
 
 
 def test_an_undated_change_of_a_streams_group_is_named(start: Start, node: Node) -> None:
+    """A stream's group lives in one bucket, so there is no other to match. It survives only in the bucket of `mark`."""
     with node.client() as client:
         groups = [Group(client, f"order-{number}").create() for number in range(16)]
         until = mark(client)

@@ -2,7 +2,9 @@
 
 In such a transaction, one bucket stores the commit record. Each other bucket first logs its events in a "prepare", and
 stores them after the commit. The tests corrupt or remove a log, and restore with `--truncate`, which drops that log
-from the loss on. The list must equal the incomplete transactions that clients then find."""
+from the loss on. The list must equal the incomplete transactions that clients then find. A bucket is one log of the
+store. `in_each_bucket` names a stream in each of the four, and the last of a transaction's buckets has its commit
+record. The key `$et-Moved` reads all events of that type."""
 
 import collections
 import json
@@ -109,4 +111,5 @@ def test_a_bucket_that_starts_empty_and_a_backup_that_is_whole(start, tmp_path):
     shutil.rmtree(Path(node.dir, "buckets", "00001"))
     node.cli("backup", str(tmp_path), "-d", node.dir, "--offline", check=False)
     rescued, said = restore(start, next(tmp_path.glob("2*")), "--truncate", 1, config=CONFIG)
+    # Three of the four transfers had an event in the removed bucket 1.
     assert listed(said) == partial(rescued.start(), 2) and len(listed(said)) == 3

@@ -3,7 +3,10 @@
 EERASE returns a receipt, a number that derives from the erasure's index in the log. EERASED returns the receipt up to
 which all erased content has left the disks. A restore into more buckets renumbers the log's entries, yet old receipts
 must stay valid, and new ones must be higher. A PATIENT node doesn't compact during a test, and an EAGER one does so
-within a second. 400 earlier appends give a receipt a higher index than the divided logs have."""
+within a second. 400 earlier appends give a receipt a higher index than the divided logs have.
+
+A bucket is one log of the store, and a "division" is a restore into more buckets. `restore(...)[0]` is the new node,
+not started yet. `wait_gone` waits until `sierradb deletions` reports all erasures as complete."""
 
 import json
 from pathlib import Path
@@ -121,6 +124,8 @@ def test_a_node_that_has_joined_confirms_them_too(start, next_port, tmp_path):
 
 
 def test_a_store_without_erasures_keeps_its_format_and_its_receipts(start, tmp_path):
+    """Only a log with erasures gets an offset for its receipts, of 10^12 or more, and a newer data format. A trim is no
+    erasure."""
     node = start(PATIENT | {"bucket.count": 1})
     with node.client() as client:
         client.ok("ECOMMIT", "REQUEST", "r", "EVENT", "log", "Noted", "p", "EVENT", "log", "Noted", "p")

@@ -5,7 +5,10 @@ lock ("hold") their keys, and get later positions when they are stored. So a cut
 restore ends, can fall inside a transaction. The restored node must then complete it from the prepares, even if an
 erasure's compaction has "emptied" them.
 
-The environment variable TEST_CUTS says how many backups or positions each test tries."""
+A bucket is one log of the store, and `$all` reads all buckets in the global order. `restore` returns a new, unstarted
+node and the output, and `dump_file` the lines of `sierradb dump`. `wait_gone` waits until compaction has removed all
+erased content, and `on_disk` finds the numbers of `<mark N>` in files. The environment variable TEST_CUTS says how many
+backups or positions the random tests try."""
 
 import itertools
 import json
@@ -286,6 +289,8 @@ def test_backups_that_are_not_one_cut_are_named(start, tmp_path, next_port):
 
 @pytest.mark.slow
 def test_dump_and_verify_know_prepares(start):
+    """A commit record must lie above its prepares' positions, and at or below their deadline. It isn't prepared itself,
+    so 19 of the 20 payloads occur twice."""
     node = start(ERASABLE)
     with node.client() as client:
         events = transact(client, [f"account-{number}" for number in range(20)])
@@ -311,6 +316,8 @@ def test_dump_and_verify_know_prepares(start):
 
 @pytest.mark.slow
 def test_dump_and_verify_know_the_file_of_holds(start):
+    """A sealed segment's file `holds` lists the open prepares. `held_transfer` keeps one open in bucket 0, which also
+    has partition 4."""
     node = start(ERASABLE)
     filled = stream_in_partition("filled", 4)
     with held_transfer(node), node.client() as client:

@@ -2,7 +2,8 @@
 
 The fixture `machines` is a running single node with one event, in the stream order-17, and `machines.make` configures a
 further node. A seed is an address in network.peers. "The list" is the membership list in each node's meta.json, which
-must come to have the new addresses."""
+must come to have the new addresses. `cluster add` lets other nodes join. "ok" in `cluster status` means that nothing is
+wrong."""
 
 import json
 import shutil
@@ -111,6 +112,7 @@ def test_all_addresses_change_and_only_one_seed_answers(machines, seed):
     wait_listed(nodes, addresses)
     with nodes[3].client() as client:
         assert client.ok("XADD", "order-17", "*", "event_name", "OrderPaid") == b"1-1"
+    # `to_node` is the refusal of a connection that was meant for another node. The stale seed must cause none.
     assert not any("event=peer.refused" in node.log_text() and "reason=to_node" in node.log_text() for node in nodes)
 
     move(nodes, addresses, "")  # The list alone is enough from now on.

@@ -1,6 +1,10 @@
 """Tests two commands for operators' scripts. `sierradb cluster status --wait` returns once nothing is wrong and no
 replica moves, also across a restart of the node. At its timeout it exits with 3 if it has a current status, and with 1
-if it has none. `sierradb cluster autoreplace` lets a cluster rebuild the replicas of a lost node by itself."""
+if it has none. `sierradb cluster autoreplace` lets a cluster rebuild the replicas of a lost node by itself.
+
+`sierradb` runs a command on a node's directory, whatever its exit status, and `waited` returns the JSON of a successful
+wait. `unstarted_cluster` configures nodes with one bucket, which is one replicated log. In the text, a problem's line
+begins with "!". A replica with "change" is joining or leaving."""
 
 import json
 import os
@@ -105,6 +109,7 @@ def test_denied_access_ends_the_wait(start: Start, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_it_waits_for_a_move(start: Start, next_port: Port) -> None:
+    """At 16 KiB/s, the new replica can't get the 8 MB before the limit is lifted."""
     address = f"127.0.0.1:{next_port()}"
     first = start({"bucket.count": 1, "network.cluster_address": address, "cluster.copy_bytes_per_s": "16KiB"})
     with first.client() as client:

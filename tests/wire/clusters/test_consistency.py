@@ -3,8 +3,9 @@ acknowledged, on any connection. At LINEARIZABLE, it sees what any node has ackn
 quorum.
 
 Each of the CHECKS writes through one connection, at once reads through another on a follower, and returns whether the
-read was fresh. The cluster has three nodes and four buckets, so partitions 1 to 3 are in the buckets of those numbers.
-tests/cluster/scenarios_fresh.py has the same under faults."""
+read was fresh. A `Case.key` is `{UUID}name`, where the UUID selects the partition. The cluster has three nodes and four
+buckets, so partitions 1 to 3 are in the buckets of those numbers. tests/cluster/scenarios_fresh.py has the same under
+faults."""
 
 import itertools
 import os
@@ -97,6 +98,7 @@ def watch_is_of_the_new_length(case):
 
 
 def dollar_is_behind_it(case):
+    """`$` means the stream's end. A stale end would make the blocking read return the event just appended."""
     case.append()
     return not isinstance(case.read("XREAD", "BLOCK", 30, "STREAMS", case.key, "$"), list)
 

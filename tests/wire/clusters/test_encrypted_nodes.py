@@ -2,7 +2,10 @@
 
 No stream name or payload may be readable there. If the proxy cuts every TLS connection, the nodes must not fall back to
 a plain session. The cluster's secret must be replaceable under load. The store has the first data format, because only
-an upgraded cluster ever tries a plain connection."""
+an upgraded cluster ever tries a plain connection.
+
+`start_as_upgraded` makes such a store. Its nodes fall back to a plain connection, for the sake of older versions, but
+nodes that know TLS must refuse that session."""
 
 import asyncio
 import os
@@ -45,6 +48,7 @@ class Between:
             self.writers.add(writer)
             try:
                 first = await reader.read(1 << 16)
+                # A TLS record begins with its type, and its third byte is the minor version.
                 tls = first[:1] == bytes([TLS_HANDSHAKE]) and first[2:3] != b"\0"
                 if first and not (tls and self.cuts_tls):
                     self.plain += not tls
@@ -202,6 +206,8 @@ class Writer(threading.Thread):
 
 @pytest.mark.slow
 def test_the_secret_changes_under_load(cluster: ProxiedCluster) -> None:
+    """A second line in the file is the old secret, which is still accepted. Two rolling restarts thus replace it. A
+    node that returns to the old one is then refused."""
     writers = [Writer(cluster.nodes, f"changing-{number}") for number in range(4)]
     new = "a7702ff0934be1c85d"
     for text in f"{new}\n{SECRET}", new:

@@ -3,7 +3,11 @@ A new store has it by itself, unless it has fewer than three replicas. An upgrad
 format until the operator runs `sierradb cluster rebalance`. meta.json shows the choice as "even", and the membership
 list as "nodes".
 
-tests/cluster/scenarios_even.py has larger clusters under load, and tests/upgrade/even.py an upgraded one."""
+tests/cluster/scenarios_even.py has larger clusters under load, and tests/upgrade/even.py an upgraded one.
+
+A bucket is one replicated log. `waited` returns the status once nothing is wrong and no replica moves. `start_old`
+starts a store of version 0.2.0, and `make_older` leaves stopped nodes with an older data format. A membership list
+needs format 7, and even placement NEW_FORMAT. `cluster add` lets other nodes join, and so begins the list."""
 
 import json
 import os
@@ -91,6 +95,7 @@ def test_a_new_cluster_keeps_a_lower_replication_factor_until_it_is_rebalanced(s
     assert waited(nodes[0])["replication_factor"] == 1 and "nodes" not in meta(nodes[0])
     assert advice(nodes[0])[0].endswith("and gives each bucket 3 replicas")
     assert "placement is even from now on" in sierradb(nodes[0], "cluster", "rebalance").stdout
+    # Each of the three nodes now holds all four buckets, and one leads two of them.
     assert spreads(nodes[0]) == [0, 1] and waited(nodes[0])["replication_factor"] == 3 and not advice(nodes[0])
 
 

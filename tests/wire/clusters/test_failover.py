@@ -5,7 +5,11 @@ lost, it publishes +switch-master with its own address (an "invitation"), so tha
 cut off names no master, fails its health check /writez, and closes the connections of waiting readers.
 
 `cluster` is three nodes at 127.0.0.11 to 13, and `machines` is a single node that others can join. `goal` reports a
-duration beside its limit. tests/clients/failover.py does the same with other libraries, and with HAProxy."""
+duration beside its limit. tests/clients/failover.py does the same with other libraries, and with HAProxy.
+
+A node answers Sentinel's commands on its clients' port and on a separate sentinel port. `sentinel.others` returns the
+flags of the other sentinels by address, and `sentinel.replay` sends commands that a library would. netd is a node's
+process for clients. /readyz only says that reads work."""
 
 import contextlib
 import http.client
@@ -229,6 +233,8 @@ def test_redis_py_goes_on(cluster, name, goal, protocol, fault, seconds_max):
 
 
 def test_a_node_that_is_cut_off(cluster, name, goal):
+    """The node closes, once, the connections that would otherwise wait for ever: blocked reads, subscribers, and
+    libraries that move only after a disconnect. Other connections stay, and can read but not append."""
     alone, *others = cluster.nodes
     wait_for("/writez", lambda: status(alone, "/writez") == (200, "ok\n"))
     with contextlib.ExitStack() as stack:

@@ -1,6 +1,9 @@
 """The nodes that bootstrapped a bucket lose their disks, after the bucket has moved to other nodes. They restart empty
 while those are down, and so bootstrap the bucket a second time. When all meet, the real log must win and stay intact,
-and the status must tell the operator how to remove the second one."""
+and the status must tell the operator how to remove the second one.
+
+A bucket is one Raft group with its log. A replica would quarantine a log that it gives up as `damaged-N`, which must
+not happen to the real one. "The list" is the membership list in a node's meta.json."""
 
 import json
 import shutil

@@ -2,7 +2,8 @@
 
 The fixture `machines` is a running node with two buckets and one event, in the stream order-17. `machines.make`
 configures a node that joins it, and `machines.refusal` returns the log of one that must fail to. meta.json has the
-membership list as "nodes". tests/cluster/scenarios_grow.py has growth under load."""
+membership list as "nodes". tests/cluster/scenarios_grow.py has growth under load. A bucket is one replicated log, and
+netd is a node's process for clients and peers."""
 
 import json
 import os
@@ -62,6 +63,7 @@ def test_who_cannot_join_is_told_why_and_changes_nothing(machines: GrowingCluste
 def test_the_second_of_two_has_the_events_and_a_backup_of_it_is_a_single_node(
     machines: GrowingCluster, tmp_path: Path
 ) -> None:
+    """The second node of two replicates both buckets, but doesn't vote."""
     first = machines.first
     cluster(first, "add")
     second = machines.make(5, cluster_secret_file="", replication_stale_after_ms=1000)
@@ -115,6 +117,7 @@ def test_a_script_adds_a_node_keeps_it_and_removes_it(machines: GrowingCluster) 
 
 @pytest.mark.slow
 def test_a_netd_that_has_heard_nobody_calls_no_node_empty(machines: GrowingCluster) -> None:
+    """A restarted netd knows nothing of the stopped nodes' replicas, so `cluster remove` must wait for them."""
     first = machines.first
     assert cluster(first, "add")[0] == 0
     others = [machines.make(index).start() for index in (1, 2, 3)]

@@ -3,8 +3,9 @@ packets, or its files are corrupt. Requests must succeed through the other nodes
 or a broken link.
 
 The fixture `trio` is three nodes with one bucket and no read cache. Each node reaches each other one through a Hop,
-which is a proxy that can drop large chunks, and a preloaded library can delay its reads. `fill` appends enough to seal
-segments, so that older events must be read from disk."""
+which is a proxy that can drop large chunks, and a preloaded library can delay its reads of files. `trio.leader`,
+`other` and `third` are the nodes' indexes at the start. A "detour" leads a broken link's traffic through the third
+node. `fill` appends enough to seal segments, so that older events must be read from disk."""
 
 import contextlib
 import os
@@ -183,6 +184,7 @@ def test_a_group_gets_its_backlog_although_the_leaders_reads_hang(trio):
 
 
 def test_a_schedule_fires_although_the_leaders_reads_hang(trio):
+    """An XADD with `delay` stores a schedule. When that is due, the leader reads it, and appends a second event."""
     trio.insist(0, "XADD", "reminder", "*", "event_name", "Remind", "delay", 3000)
     trio.fill()
     trio.delay_reads(trio.leader, FOR_EVER_MS)
@@ -226,6 +228,7 @@ def test_a_follower_whose_reads_hang_is_named_and_its_clients_are_served(trio):
 
 
 def test_a_leader_with_a_long_queue_of_cold_reads_stays(trio):
+    """Each read takes 300 ms, but the time that one waits behind the others must not count against the disk."""
     trio.fill()
     node = trio.nodes[trio.leader]
     trio.delay_reads(trio.leader, 300)
@@ -251,6 +254,7 @@ def test_a_detour_stays_until_large_packets_pass_again(trio, directions, breaks_
     ends = {"to": (trio.other, trio.leader), "from": (trio.leader, trio.other)}
     node, paths = trio.nodes[trio.other], [trio.paths[ends[direction]] for direction in directions]
     for path in paths:
+        # Heartbeats are below this size, and the appends above. With None, a stalled connection never breaks.
         path.mtu, path.breaks_after_s = 1400, breaks_after_s
     trio.insist(trio.other, "XADD", "order", "*", "payload", os.urandom(4000))
     wait_for("the status names the link", lambda: "is down, and a third" in trio.lines(trio.third), every=0.1)

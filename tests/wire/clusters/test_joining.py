@@ -24,6 +24,8 @@ def as_member(next_port, index, peers):
 
 @pytest.mark.slow
 def test_it_joins_with_the_users_and_the_certificate(start, next_port, tmp_path):
+    """`cluster add` lists the settings that aren't replicated, which the new node must be given too. The file
+    `figures`, the console's history of metrics, doesn't count as data."""
     users, certificate, address = tmp_path / "users", Certificate(tmp_path / "tls"), f"127.0.0.1:{next_port()}"
     users.write_text("user shop on >secret ~order-* +@all\nuser default off\n")
     users.chmod(0o600)
@@ -59,6 +61,7 @@ def test_such_nodes_bootstrap_a_cluster_also_after_an_interruption(start, next_p
         node.stop()
         node.config = SECRET | {"node.index": index, "network.peers": ",".join(addresses),
                                 "network.cluster_address": addresses[index]}
+    # Node 1 looks as if it had crashed while it cleared its directory: no log is recorded, and one is gone.
     meta = Path(nodes[1].dir, "meta.json")
     meta.write_text(json.dumps(json.loads(meta.read_text()) | {"logs": []}))
     os.remove(nodes[1].segments()[2][0])

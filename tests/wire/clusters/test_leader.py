@@ -1,6 +1,9 @@
 """Tests ELEADER, which tells clients the node that leads each bucket (docs/guides/connecting.md), and that a command at
 one node wakes a consumer that is blocked at another. `node` is a single node with 32 partitions in 4 buckets, and
-`cluster` is three running nodes."""
+`cluster` is three running nodes.
+
+A bucket is one replicated log, and partition N lies in bucket N % 4. A stream's partition follows from the text in
+braces in its name, or else from the whole name. A UUID in braces before the name sets it directly."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -69,7 +72,9 @@ def test_every_node_names_the_leaders_and_follows_a_failover(cluster: Cluster) -
 @pytest.mark.slow
 @pytest.mark.parametrize("cause", ["append", "XNACK", "XACK", "SETID"])
 def test_another_nodes_command_wakes_a_consumer(cluster: Cluster, name: str, cause: str) -> None:
-    """The consumer's BLOCK ends before its node would poll the leader, so only a wake-up can deliver the event."""
+    """The consumer's BLOCK ends before its node would poll the leader, so only a wake-up can deliver the event. The
+    group on `$ce-NAME` reads the streams `NAME-...`, and holds an event back until the one before it in its stream is
+    acknowledged."""
     with cluster.nodes[0].client() as here, cluster.nodes[1].client() as there:
         group = Group(here, f"$ce-{name}", name)
         wait_for("all nodes know groups",

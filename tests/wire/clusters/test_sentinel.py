@@ -1,7 +1,8 @@
 """Tests how a single node plays a Redis Sentinel, so that libraries in Sentinel mode can connect: it names itself as
 the master, under the cluster's name, and accepts subscriptions to Sentinel's channels only. The "further port"
 (network.sentinel_address) is for libraries that demand a server which says that it is a sentinel. test_failover.py has
-clusters."""
+clusters. GET_MASTER is SENTINEL GET-MASTER-ADDR-BY-NAME with the default name, `sierradb`. The channels begin with `+`
+or `-`."""
 
 import socket
 
@@ -149,9 +150,12 @@ def test_the_further_port_is_a_sentinel(start, next_port):
                 assert b"\r\nredis_mode:%s\r\n" % mode in connection.ok("INFO", "server")
             assert client.ok("ROLE")[0] == b"master"
             for connection in sentinel, client:
+                # StackExchange.Redis takes any server that answers SENTINEL for a sentinel, so the clients' port
+                # refuses it.
                 connection.ok("CLIENT", "SETINFO", "lib-name", "SE.Redis")
             assert sentinel.ok("SENTINEL", "MASTERS")
             assert "network.sentinel_address" in client.cmd("SENTINEL", "MASTERS").text
+        # The second round checks that a restarted netd, the process that serves clients, listens there again.
         node.wait_child_replaced("netd", node.kill_child("netd"))
 
 

@@ -1,7 +1,11 @@
 """Replays the commands that each Redis client library sends in Sentinel mode against one node, in both protocols and
 with each kind of login. Each must find that node as the master, and be able to append there. A library's script has
 what it `asks` a sentinel, how it `listens` there, and how it `greets` the master. test_failover.py has the messages
-that the libraries wait for."""
+that the libraries wait for.
+
+`sentinel.replay` sends a script, asserts that only the commands marked as refused get an error, and returns the replies
+by their commands in upper case. StackExchange.Redis needs the port of network.sentinel_address, where the node says
+that it is a sentinel. The other libraries work on the clients' port too."""
 
 import pytest
 from support import sentinel

@@ -1,6 +1,10 @@
 """Tests the settings node.zone and cluster.leader_zone, and what `cluster status` tells an operator who gives a running
 cluster's nodes their zones one by one. The store begins with data format 9, and the first zone raises it to 10.
-tests/cluster/scenarios_zones.py has the placement of replicas under load."""
+tests/cluster/scenarios_zones.py has the placement of replicas under load.
+
+A zone is a failure domain, over which a bucket's replicas are spread once all nodes have one. The nodes of
+cluster.leader_zone are preferred as leaders. Notes in the status are advice, so it still says "nothing is wrong".
+"nodes" in meta.json is the membership list, and `cluster keep` undoes a removal."""
 
 import json
 import os

@@ -2,7 +2,8 @@
 
 Each deletion is recorded as an event in its partition's deletion log, `$deletions-N`, and so takes a sequence number. A
 copy doesn't repeat the deletion. It stores an empty `$erased` placeholder instead, so that later events keep their
-sequences. `export` returns all of a node's events as the lines that `append` reads."""
+sequences. `export` returns all of a node's events as the lines that `append` reads. An event's sequence counts within
+its partition, and its version within its stream. Names with the same text in braces share a partition."""
 
 import pytest
 from support.command_line import export, json_lines, sierradb
@@ -85,11 +86,13 @@ def test_a_copy_is_a_store_like_any_other(pair, start):
     append(third, export(copy))
     assert places(third) == places(copy)
     with third.client() as client:
+        # That stream is the deletion log of {shop}, with three placeholders and the copy's own DEL.
         assert client.ok("XLEN", export(copy)[1]["stream"]) == 4, "no retention policy trims a deletion log"
 
 
 @pytest.mark.slow
 def test_a_second_run_over_an_older_copy_adds_nothing(pair):
+    """The first run plays a version that left the deletion log out. Placeholders would now get the wrong sequences."""
     source, copy = pair
     with source.client() as client:
         client.ok("XADD", "sensor-1", "*", "a", "b")
@@ -101,6 +104,7 @@ def test_a_second_run_over_an_older_copy_adds_nothing(pair):
 
 
 def test_a_node_that_refuses_placeholders_gets_the_other_events(pair):
+    """The user `shop` may write to all five streams, but not to `$deletions-*`."""
     source, copy = pair
     done = append(copy, export(source), "--connect", f"127.0.0.1:{copy.port}", "--user", "shop",
                   env={"REDISCLI_AUTH": "secret"})
@@ -122,6 +126,7 @@ def entries(client, key):
 
 
 def test_fields_become_what_xadd_makes_of_them(node, client, name):
+    """`$et-TYPE` and `$tag-TAG` read the events of a type and of a tag."""
     fields = ["event_name", name, "payload", "tea", "metadata", "m", "timestamp", "1700000000000", "tags", f"{name},b"]
     assert append(node, [{"id": "1-1", "fields": fields, "metadata": {"event_id": "1-1"}}], name).stderr == ""
     client.ok("XADD", name, "*", *fields)
@@ -139,6 +144,7 @@ def test_fields_that_xadd_refuses_stay_and_are_told(node, client, name, further)
 
 
 def test_a_second_run_over_an_older_import_adds_only_new_entries(node, client, name):
+    """The first run plays a version that stored such lines as plain entries, of the type `$entry`."""
     fields = {"event_name": name, "tags": "a"}
     lines = [{"id": f"1-{number}", "version": number, "fields": fields} for number in range(3)]
     append(node, [line | {"name": "$entry"} for line in lines[:2]], name)

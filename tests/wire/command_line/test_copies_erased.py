@@ -2,7 +2,10 @@
 
 An export shows an erased event as `$erased`, which must count as a repeat of the event that the copy already has. The
 copy deletes nothing by itself: the operator runs the `repeat` commands that `sierradb deletions` lists. Then both
-stores must have the same content, also on disk, where the tests search for numbered "marks" in payloads."""
+stores must have the same content, also on disk, where the tests search for numbered "marks" in payloads.
+
+`commit` stores its events by ECOMMIT, and a COMMAND is the id of a user's request, which the event records. The entry
+id `N-1` is version N. Each deletion is itself recorded as an event, for which a copy stores a placeholder."""
 
 import shlex
 
@@ -114,6 +117,7 @@ def test_a_copy_and_its_copy_follow_the_source(start, source, counts):
         for lines in source[1]:
             append(copy, lines)
         assert contents(copy) == contents(source[0])
+        # The listed commands have set the one MAXAGE, and have removed it again.
         assert [row["max_age"] for row in json_lines(copy, "deletions") if "max_age" in row] == [100_000, 0]
         previous, exports = copy, [*exports, export(copy)]
 

@@ -30,6 +30,7 @@ def test_text_shows_deletions_and_what_a_prepare_holds(start: Start) -> None:
     assert re.search(r'\n    holds key [0-9a-f-]{36}\n      watches "queue"\n', before)
     assert re.search(r'\n    holds in group "workers" of ".*queue": partition \d+, event 0\n', before)
     after = dumped(node)
+    # The XDEL erased versions 2 and 3, and left the stream's first version at 0. The XTRIM then moved that to 1.
     assert '\n        deletes in "queue": first version 0, before 0, erased below 0 and 2 3\n' in after
     assert "\n        first version 1, before 1\n" in after
 
@@ -41,6 +42,8 @@ def dumped(node: Node) -> str:
 
 @pytest.mark.slow
 def test_json_of_an_index_has_long_names_in_full(start: Start) -> None:
+    """A sealed segment (a full file of the log) gets the index stream.sidx. This name has the most bytes allowed,
+    255."""
     node, name = start({"bucket.count": 1, "segment.size_bytes": 131072, "segment.compression": False}), "名" * 85
     with node.client() as client:
         for _ in range(7):

@@ -1,7 +1,9 @@
 """Tests the lines that `sierradb tail` prints and `sierradb append` reads, for any client's events and any input.
 
 An XADD without `event_name` has "fields of its own": it is stored with the event type `$entry`, and a line shows its
-field-value pairs. `operate` runs a command on the node, with `lines` as JSON on its standard input."""
+field-value pairs. `operate` runs a command on the node, with `lines` as JSON on its standard input. `name` is an unused
+stream. A line of text has the time, stream, version, event type and payload. `in_terminal` runs a program on a
+terminal, and returns its output and exit code. netd is the node's process for clients."""
 
 import json
 import os
@@ -46,6 +48,7 @@ def test_fields_of_their_own_are_shown(node: Node, client: resp.Client, name: st
 
 
 def test_tail_begins_with_the_last_events(node: Node, client: resp.Client, name: str) -> None:
+    """`--from -N` starts N events before each stream's end, and `--from N` at its version N."""
     for number in range(5):
         client.ok("EAPPEND", name, f"E{number}")
     client.ok("EAPPEND", f"{name}-b", "Only")

@@ -1,7 +1,9 @@
 """Tests the --json output of metrics, append, restart, stop, backup, restore and dump.
 
 Each line must be valid JSON without raw control characters, even for a stream named ODD. docs/reference/command-line.md
-describes the fields under "For scripts"."""
+describes the fields under "For scripts". A node has one process for clients, netd, and one for each bucket. A bucket's
+log is a series of segment files, data.evts. A full one is sealed, and gets indexes and a snapshot of the consumer
+groups."""
 
 import json
 import subprocess
@@ -54,6 +56,7 @@ def test_metrics(shop: Node) -> None:
 
 @pytest.mark.slow
 def test_append(node: Node, name: str) -> None:
+    """Lines are pipelined, so line 4 is stored although line 3, which demands version 9, is refused."""
     good = '{"name":"Made"}\n'
     assert run(node, "append", name, lines=good * 2) == [{"stored": 2}]
     [told] = run(node, "append", name, lines=good * 2 + '{"name":"Lost","version":9}\n' + good, status=1)
@@ -81,6 +84,7 @@ def test_restart_backup_stop_and_restore(start: Callable[..., Node], tmp_path: P
     assert run(node, "stop") == [{"stopped": True}]
     assert run(node, "stop", status=1) == []
     again = start({"bucket.count": 1}, wait=None)
+    # Each partition numbers its events from 0.
     last = {str(partitions[0]): 1, str(partitions[2]): 0}
     assert run(again, "restore", made["path"]) == [
         {"dir": again.dir, "events": 3, "bucket_count": 1, "partition_count": 32, "last_sequences": last,

@@ -49,6 +49,7 @@ def shares(printed: str, work: str) -> list[int]:
     last."""
     shown = [int(share) for name, share in LINE.findall(printed) if name == work]
     assert shown == sorted(shown) and all(share <= 100 for share in shown), printed
+    # That escape sequence moves up and erases a line.
     assert not shown or LINE.search(printed.rpartition("\x1b[A\r\x1b[K")[2]) is None, printed
     return shown
 
@@ -64,6 +65,7 @@ def test_a_backup_shows_its_share(stored: Node, tmp_path: Path) -> None:
 @pytest.mark.without_sanitizers
 @pytest.mark.skipif(clock.why_not() != "", reason="needs libfaketime")
 def test_restore_and_verify_show_theirs(stored: Node, tmp_path: Path) -> None:
+    """Progress appears only after a second, so libfaketime speeds up the command's clock."""
     backup = stored.cli("backup", "-d", stored.dir, str(tmp_path), "--rate", "0").stdout.split(":")[0]
     printed = on_terminal(stored, "restore", backup, "-d", str(tmp_path / "data"), speed=2000)
     assert shares(printed, "check") and shares(printed, "restore")

@@ -1,6 +1,7 @@
 """Tests `sierradb run`, `tail` and `append` over TCP: --connect with a user, a password and TLS.
 
-`run_remote` runs a command in `folder`, which has no node, but has the certificates and password files."""
+`run_remote` runs a command in `folder`, which has no node, but has the certificates and password files. The node's own
+process for clients is netd: killing it breaks all connections, and the node restarts it."""
 
 import os
 import pty

@@ -1,6 +1,8 @@
 """Tests `sierradb status`, `cluster status` and `deletions` with --connect, and the command ESTATUS behind them.
 
-netd, the process that serves clients, gets the report for ESTATUS from the node's supervisor process."""
+netd, the process that serves clients, gets the report for ESTATUS from the node's supervisor process. `parked_group`
+creates a consumer group with a "parked" event, one that it has given up on. A deletion "waits" until its content has
+left all replicas' disks."""
 
 import json
 import os
@@ -66,6 +68,7 @@ def test_a_cluster_its_notes_and_its_deletions(make_cluster: Callable[..., Clust
 
 @pytest.mark.slow
 def test_permissions(start: Callable[..., Node], tmp_path: Path) -> None:
+    """ESTATUS is an admin command. A node's own status also needs read access to `$all`, the key of all events."""
     users = tmp_path / "users"
     users.write_text("user shop on >one ~* +@all -@admin\nuser monitor on >one +@connection +estatus\n"
                      "user admin on >one %R~$all +@connection +estatus\n")

@@ -1,6 +1,8 @@
 """Tests `sierradb streams`, `events` and `find`, the --json of `run` and `config show`, and tables on narrow terminals.
 
-docs/reference/command-line.md describes these commands."""
+docs/reference/command-line.md describes these commands. `streams` lists streams by name, or with --latest the 20 that
+changed last. `events` counts events by type, and `find` searches payloads and metadata, newest first and ignoring case.
+Times refer to the events' timestamps."""
 
 import json
 import time

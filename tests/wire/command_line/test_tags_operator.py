@@ -1,7 +1,9 @@
 """Tests tags on the command line: the filter --tag of `tail` and `find`, and tags in the lines of `append`.
 
 In `shop`, event N of 120 has the payload N, and a tag `by:D` for each of 2, 3 and 5 that divides N. So the expected
-results are multiples. docs/reference/command-line.md describes the options."""
+results are multiples. Its stream is cart-(N % 7), and its type is Seen if 4 divides N, or else Paid.
+docs/reference/command-line.md describes the options. An event must have all the given tags. `operate` runs a command
+with `lines` as JSON on its input, and `following` yields a function that reads a running command's next line."""
 
 import json
 from collections.abc import Callable
@@ -53,6 +55,7 @@ def test_tail_prints_the_events_with_all_tags(shop: Node, args: tuple[str, ...],
 def test_tail_after_a_position_and_by_partition(shop: Node) -> None:
     first, *rest = events(shop, "tail", "cart-0", "--tag", "by:5", "--after", "0", "--no-follow")
     assert events(shop, "tail", "cart-0", "--tag", "by:5", "--after", first["position"], "--no-follow") == rest != []
+    # `--from -999` starts so many events before the end of each partition.
     by_partition = numbers(shop, "tail", "--all", "--tag", "by:5", "--from", "-999", "--no-follow")
     assert sorted(by_partition) == list(range(0, 120, 5))
 

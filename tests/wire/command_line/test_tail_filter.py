@@ -1,7 +1,12 @@
 """Tests the filters of `sierradb tail`, as in `tail 'cart-*' --event Paid`: stream patterns and event types.
 
 The server applies the filters, so a filtered subscription also pushes its position. That lets `tail` resume after a
-lost connection without a gap. The last tests use a scripted server, for those pushes and for older nodes."""
+lost connection without a gap. The last tests use a scripted server, for those pushes and for older nodes.
+
+`operate` runs a command to its end, and `following` yields a function that reads a running one's next line. Killing
+netd, the node's process for clients, breaks the connection. EPSUB subscribes to partitions (32 by default), and EPSEQ
+returns one's last sequence number. ESUB and ESVER do the same for streams. `{UUID}name` is a stream with an explicit
+partition key."""
 
 import json
 import os
@@ -241,7 +246,8 @@ def server(next_port: Callable[[], int]) -> Iterator[Callable[..., tuple[Server,
 
 
 def test_it_goes_on_behind_what_was_passed_over(server: Callable[..., tuple[Server, list[str]]]) -> None:
-    """When a filter lets nothing through, the server pushes its position, and `tail` resumes from there."""
+    """When a filter lets nothing through, the server pushes its position, and `tail` resumes from there. Of the mock's
+    two partitions, 0 ends at sequence 9 and 1 is empty. The push then moves partition 1 to 70000."""
     position = b">4\r\n$8\r\nposition\r\n$4\r\nsome\r\n:1\r\n:70000\r\n"
     mock, address = server({b"HELLO": [[HELLO]], b"EPSEQ": [[b":9\r\n"], [b"_\r\n"]],
                             b"EPSUB": [[SUBSCRIBED, position, None], [b"-ERR enough\r\n"]]})
@@ -268,6 +274,7 @@ def test_an_older_node(server: Callable[..., tuple[Server, list[str]]], args: tu
 
 
 def test_an_older_node_is_not_asked_for_tags(server: Callable[..., tuple[Server, list[str]]]) -> None:
+    """The mock's HELLO lacks the field `positions`, by which the command recognises a version with tags."""
     mock, address = server({b"HELLO": [[HELLO]], b"ESVER": [[b":9\r\n"]], b"ESUB": [[b"-ERR enough\r\n"]],
                             b"EFIND": [[b"-ERR enough\r\n"]]})
     for command in ("tail", "cart-1"), ("find",):

@@ -1,5 +1,8 @@
 """Tests `sierradb tail -n N`: it prints the last N events of its streams, merged by timestamp, and then the live
-events, without a gap or a repeat."""
+events, without a gap or a repeat.
+
+`operate` runs a command to its end, and `following` yields a function that reads a running one's next line.
+`in_terminal` and `Terminal` run one on a terminal. netd is the node's process for clients."""
 
 import json
 import os
@@ -126,6 +129,7 @@ def test_what_is_wrong_is_named(node: Node, args: tuple[str, ...], text: str) ->
 
 
 def test_the_letter_still_means_nodes_elsewhere(node: Node) -> None:
+    """Outside `tail` and its like, -n is short for --node-count."""
     done = operate(node, "config", "show", "--changed", "-n", "3", check=False)
     assert "node.count" in done.stdout + done.stderr
     done = operate(node, "-n", "1", "tail", "nothing-is-here", "--no-follow")

@@ -2,7 +2,12 @@
 
 An event's position is its place in that order: the milliseconds at which it was stored * 10**6, plus a counter. Event N
 has the payload N, and `shop` has 1500 of them. `start_old` starts a store of version 0.2.0, in which positions are off
-until a command such as EPOSITION turns them on."""
+until a command such as EPOSITION turns them on.
+
+`operate` runs a command to its end, and `following` yields a function that reads a running one's next line. Killing
+netd, the node's process for clients, breaks the connection. A store has 32 partitions, which are spread over buckets
+with separate logs. The order is read through the key `$all`, by ESCAN and ESUB. Lines have their position only with
+--after or --since."""
 
 import json
 import signal
@@ -68,6 +73,7 @@ def test_after_a_position(shop: tuple[Node, list[int]]) -> None:
 
 
 def test_from_a_number_counts_in_each_partition(shop: tuple[Node, list[int]]) -> None:
+    """`--from -2` prints each partition's last two events, and `--from 2` skips its first two."""
     node, _ = shop
     with node.client() as client:
         used = sum(client.ok("EPSEQ", partition) is not None for partition in range(32))

@@ -1,4 +1,6 @@
-"""Tests that the commands' output fits a terminal's width, and that `top` exits at q and restores the terminal."""
+"""Tests that the commands' output fits a terminal's width, and that `top` exits at q and restores the terminal.
+`Terminal` runs a command on a terminal of the given size, 80 columns by default. Its `read` returns all output so far
+without escape sequences, and `before` has the terminal's settings from before the command."""
 
 import os
 import re

@@ -2,7 +2,9 @@
 
 The "ordered keys" are virtual streams in the global order: `$all`, `$ce-CATEGORY`, `$et-TYPE` and `$tag-TAG`. A
 position in that order is milliseconds * PER_MS plus a counter, so it is easily confused with a time such as MS.
-`{UUID}name` is a stream with an explicit partition key. `start_old` starts a store without positions."""
+`{UUID}name` is a stream with an explicit partition key. `start_old` starts a store without positions. A category is a
+stream's name up to its first `-` or `:`. `tail` must not turn positions on in an old store, as that would raise its
+data format. The entry id `N-1` is version N."""
 
 import json
 import shlex

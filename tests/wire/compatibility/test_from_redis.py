@@ -1,6 +1,8 @@
 """Tests what users of Redis try first: it works, or the error says what to do instead.
 
-The main difference is the entry id. Redis puts a time into it, whereas here `N-1` is the stream's version N."""
+The main difference is the entry id. Redis puts a time into it, whereas here `N-1` is the stream's version N. A number
+as large as today's Unix time is refused where a version is expected, but other large ones aren't. A timestamp is
+refused if its size suggests seconds or a finer unit than milliseconds."""
 
 import socket
 import time
@@ -52,6 +54,7 @@ def test_a_timestamp_in_another_unit(client: Client, name: str, factor: int, uni
     stamp = int(time.time() * factor)
     assert error(client, "EAPPEND", name, "E", "TIMESTAMP", stamp).endswith(f"expected milliseconds, got {unit}")
     assert "milliseconds" in error(client, "XADD", name, "*", "event_name", "E", "timestamp", stamp)
+    # The numbers from 10**8 to below 10**11 count as seconds.
     for valid in 0, 99_999_999, 100_000_000_000, stamp * 1000 // factor:
         client.ok("XADD", name, "*", "event_name", "E", "timestamp", valid)
 

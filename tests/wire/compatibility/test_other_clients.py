@@ -1,7 +1,8 @@
 """Replays what Redis libraries for C#, Go and Java send, because Debian and PyPI don't have those libraries.
 
 The commands were recorded from small programs. A greeting's line that begins with "refused: " must get an error, which
-that library tolerates. The connection must then serve appends, a transaction and reads."""
+that library tolerates. The connection must then serve appends, a transaction and reads. `closing` is what a library
+sends after a transaction. `name` is an unused stream, and the entry id `N-1` is its version N."""
 
 import pytest
 from support import resp

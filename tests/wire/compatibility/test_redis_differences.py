@@ -1,6 +1,7 @@
 """Pins the replies that differ from those of Redis, as docs/reference/redis.md lists them. Programs may rely on them.
 
-`queue` is a consumer group on a stream with three unread events, whose ids are 0-1, 1-1 and 2-1."""
+`queue` is a consumer group on a stream with three unread events, whose ids are 0-1, 1-1 and 2-1. ACKED removes only
+events that no group still needs, and XCFGSET sets a stream's retention."""
 
 import pytest
 from support.groups import Group
@@ -25,6 +26,7 @@ def queue(client, name):
 
 
 def test_a_drained_queue_does_not_exist(client, queue):
+    """An empty stream counts as missing, but its versions go on, and its group stays."""
     queue.drain()
     assert client.ok("XTRIM", queue.key, "MAXLEN", 0, "ACKED") == 3
     assert client.ok("XADD", queue.key, "NOMKSTREAM", "*", "job", 3) is None
@@ -32,6 +34,7 @@ def test_a_drained_queue_does_not_exist(client, queue):
 
 
 def test_no_group_needs_an_erased_event(client, queue):
+    """XDELEX replies -1 for an event that is erased already, and 2 for one that a group needs."""
     queue.read("ann")
     client.ok("XDEL", queue.key, "1-1")
     assert client.ok("XDELEX", queue.key, "ACKED", "IDS", 2, "1-1", "2-1") == [-1, 2]
@@ -47,7 +50,9 @@ def test_only_a_retention_adds_fields_to_xinfo_stream(client, queue):
 
 
 def test_a_connector_that_acknowledges_later_gets_one_reply_per_partition_key(client, name):
-    """A group on a `$` key keeps each partition key (or stream) in order, so it waits for earlier acknowledgements."""
+    """A group on a `$` key keeps each partition key (or stream) in order, so it waits for earlier acknowledgements.
+    Both streams share the key in braces, and `$et-NAME` reads the events of that type. So four reads of two get a whole
+    stream from its own group, one reply for the key, or one for each stream."""
     streams = [f"{name}-{number}{{{name}}}" for number in range(2)]
     client.pipeline([("XADD", stream, "*", "event_name", name) for stream in streams for _ in range(4)])
 

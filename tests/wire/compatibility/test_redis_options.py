@@ -1,4 +1,8 @@
-"""Each option of Redis's commands works, or is refused with a way forward and listed in docs/reference/redis.md."""
+"""Tests options of Redis's commands: those here work, or are refused with a way forward and listed in
+docs/reference/redis.md.
+
+`name` is an unused stream, and the entry id `N-1` is its version N. Keys that begin with `$` are virtual: `$ce-X` has
+the streams `X-...`, `$partition-N` one partition, and `$all` all events."""
 
 import time
 import uuid
@@ -86,6 +90,8 @@ def test_inactive_counts_from_the_last_delivery(client, name, kind):
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_a_stream_in_full(node, name, protocol):
+    """The stream keeps versions 2 to 19, of which ann gets 12 and bob 2. As in Redis, FULL lists 10 of each kind unless
+    COUNT says otherwise."""
     began_ms = time.time() * 1000 - 1000
     with node.client(protocol) as client:
         for number in range(20):
@@ -127,6 +133,7 @@ def test_other_keys_in_full(client, name):
 
 
 def test_a_long_stream_in_full(node, client, name):
+    """All 12 events exceed this node's network.reply_bytes, but 10 don't."""
     for _ in range(12):
         client.ok("XADD", name, "*", "a", "x" * 100_000)
     assert [id for id, _ in full(client, name)["entries"]] == [b"%d-1" % number for number in range(10)]

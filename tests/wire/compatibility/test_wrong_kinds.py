@@ -2,7 +2,10 @@
 
 Three kinds of numbers are easily confused. Versions and sequences count from 0. Times are Unix times in various units.
 A position in the global order is milliseconds * PER_MS plus a counter, and its id is `MS-COUNTER`. The server tells
-them apart by their size. Keys that begin with `$` are virtual streams, such as `$all` or `$ce-CATEGORY`."""
+them apart by their size. Keys that begin with `$` are virtual streams, such as `$all` or `$ce-CATEGORY`. `$et-TYPE`,
+`$tag-TAG` and `$partition-N` are such keys too, and `$deletions-N` is the log of deletions in partition N of 32. ESCAN
+reads a key, and ESUB subscribes to it. EPSCAN and EPSUB do so for partitions, and EQUERY reads a partition key, which
+is written in braces."""
 
 import pytest
 from support.ordered import PER_MS, append, id_of, of_event, read_all, start_old
@@ -50,7 +53,8 @@ def test_the_id_that_the_error_names_reads_from_that_time(client, name):
 
 
 def test_positions_of_old_events_stay_valid(start):
-    """Events of version 0.2.0 get small positions, from 2**40 on, which can look like times in milliseconds."""
+    """Events of version 0.2.0 get small positions, 2**40 + sequence * 2**16 + partition, which can look like times in
+    milliseconds."""
     node = start_old(start)
     with node.client() as client:
         old = read_all(client)
@@ -79,6 +83,7 @@ def test_a_read_does_not_start_at_seconds(client, command):
 
 
 def test_limits_are_no_times(client, name):
+    """Programs pass such numbers to mean "no limit", so they must be taken as versions."""
     client.ok("XADD", name, "*", "a", "b")
     for limit in 2**31 - 1, 2**31, 2 * 10**9, 10**15, 2**51, 10**18, 2 * 10**18, 2**61 - 1:
         assert len(client.ok("XRANGE", name, 0, limit)) == 1
@@ -100,6 +105,7 @@ def test_keys_that_have_no_version(client):
 def test_the_deletion_log_is_read_by_its_key(node, client, name):
     key = f"$deletions-{client.ok('EAPPEND', name, 'Made')['partition_id']}"
     assert client.ok("ESVER", key) is None and as_dict(client.ok("ESCAN", key, "-", "+"))["events"] == []
+    # This node allows clients no deletion, but the operator's command line may delete anywhere.
     node.cli("-d", node.dir, "run", "DEL", name)
     assert client.ok("ESVER", key) == 0
     assert as_dict(client.ok("ESCAN", key, "-", "+", "FIELDS", 1, "event_name"))["events"] == [[b"Deleted"]]
@@ -114,6 +120,7 @@ def test_a_key_is_no_pattern(client, command):
 
 
 def test_the_log_warns_once_where_the_reply_stays(start):
+    """These commands are valid but probably mistaken, so they keep their reply, and the log warns once for each."""
     node = start({"deletion.streams": "*"})
     with node.client() as client:
         client.ok("XADD", "order-1", "*", "a", "b")

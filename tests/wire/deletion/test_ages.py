@@ -3,7 +3,10 @@
 An event ages only while its node runs, so downtime or a jump of the wall clock never deletes early. The metric
 retention_delay_seconds says how late trims may be as a result. `clocks.advance` lets time pass for the nodes, and
 `clocks.jump` moves only their wall clock. Both streams keep events for 30 days: `own-1` by its own MAXAGE, and
-`ruled-1` by `deletion.rules`."""
+`ruled-1` by `deletion.rules`.
+
+MAXAGE trims an event soon after its age is reached. A rule trims in batches, so its events live for up to 1.25 times
+the age: that is why some steps wait 8 days more. A segment is a file of the log."""
 
 import os
 

@@ -5,7 +5,7 @@ events. DEL erases all of them. Versions are never reused. Each deletion command
 partition's log `$deletions-N`. An erasure "waits" until compaction has removed it from all disks, and is then "gone".
 
 `filled_stream` makes a stream `open-N` with six events by default. Version V has the id `V-1`, the type Made, and the
-payload `secret-V`."""
+payload `secret-V`. `versions` lists those that XRANGE returns. netd is the node's process for clients."""
 
 import json
 import select
@@ -74,6 +74,7 @@ def wait_blocked(client: Client, count: int) -> None:
 # --- the commands ---
 
 def test_xdel_leaves_the_head(db: Client) -> None:
+    """Only full ids of existing events count, each once: here 5-1 and 3-1."""
     stream = filled_stream(db)
     before = scan(db.ok("ESCAN", stream, 3, 3))[1][0]
     assert db.ok("XDEL", stream, "5-1", "3-1", "3-1", "9-1", "2-0", "2") == 2
@@ -138,6 +139,7 @@ def test_xtrim_is_exact(db: Client) -> None:
 
 
 def test_xadd_trims(db: Client) -> None:
+    """A time as MINID with `~` trims nothing. `open-{S}` has the partition key of the stream S."""
     stream = filled_stream(db)
     for version, (words, first) in enumerate([("MAXLEN 100", 0), ("MAXLEN 6", 2), ("MAXLEN ~ 5 LIMIT 1", 4),
                                               ("NOMKSTREAM MINID = 7", 7), ("MINID ~ 1700000000000-0", 7),
@@ -219,7 +221,7 @@ def test_redis_py(store: Node, protocol: int) -> None:
         assert r.delete(stream) == 1 and r.unlink(stream) == 0
 
 
-# --- who may ---
+# --- who may: an XADD whose `~` trim isn't allowed still appends, and the command line may delete anywhere ---
 
 def test_other_streams_are_protected(store: Node, db: Client) -> None:
     stream, other = filled_stream(db, prefix="invoice"), filled_stream(db)
@@ -343,7 +345,8 @@ def test_long_replies_keep_their_length(store: Node) -> None:
 
 @pytest.mark.parametrize("appends", [True, False])
 def test_watch(store: Node, db: Client, appends: bool) -> None:
-    """If the transaction has an append, the bucket checks the watch. Otherwise netd does."""
+    """If the transaction has an append, the bucket checks the watch. Otherwise netd does. Only an append, or the loss
+    of the last event, changes a watched stream."""
     def is_changed_by(stream: str, *commands: str) -> bool:
         db.ok("WATCH", stream)
         for command in commands:
@@ -362,6 +365,7 @@ def test_watch(store: Node, db: Client, appends: bool) -> None:
 
 
 def test_deletions_are_events(db: Client) -> None:
+    """A trim that removes nothing isn't recorded, nor is a trim at an append."""
     stream = filled_stream(db)
     partition = first_event(db, stream)["partition_id"]
     key, before = f"$deletions-{partition}", db.ok("XLEN", f"$deletions-{partition}")
@@ -407,6 +411,7 @@ def test_deleted_events_count_as_acknowledged(db: Client) -> None:
 
 
 def test_an_ordered_group_goes_on_behind_an_erased_event(db: Client) -> None:
+    """A group on `$all` holds an event back until the one before it is acknowledged. An erasure counts as that."""
     group = Group(db, "$all", f"g{next(STREAM_NUMBERS)}").create("$")
     stream = filled_stream(db, 2)
     assert [fields["payload"] for _, fields in group.read("ann", "COUNT", 1)] == [b"secret-0"]
@@ -451,6 +456,8 @@ def test_the_operator_sees_what_waits(store: Node) -> None:
 
 
 def test_tail_streams_and_append(store: Node) -> None:
+    """Beside `$deletions`, `tail` reads whole partitions, which have trimmed events until compaction. So all six events
+    are copied."""
     with store.client() as db:
         stream, gone = filled_stream(db, prefix="open-copied"), filled_stream(db, prefix="open-copied")
         db.pipeline([("XDEL", stream, "4-1"), ("XTRIM", stream, "MINID", 3), ("DEL", gone)])

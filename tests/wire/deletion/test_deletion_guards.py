@@ -1,7 +1,12 @@
 """Tests the safeguards that keep a mistake from deleting the wrong events, or from hiding that nothing was deleted.
 
 An entry id here is `VERSION-1`, not a time as in Redis, so a time as MINID would empty a stream. Likewise, `DEL stream
-PARTITION_KEY uuid` would delete three streams. `filled_stream(db, n)` makes a stream with n events."""
+PARTITION_KEY uuid` would delete three streams. `filled_stream(db, n)` makes a stream with n events.
+
+A MINID counts as a time from 10**9 on. With `~`, an XADD whose trim is a time or isn't allowed appends without
+trimming. `{UUID}name` is how these commands name a stream with an explicit partition key. Clients may delete in the
+streams of `deletion.streams`, and a rule `PATTERN=N` keeps the newest N events. Each deletion is recorded in a stream
+`$deletions-N`."""
 
 import itertools
 import json

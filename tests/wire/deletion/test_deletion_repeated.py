@@ -2,7 +2,8 @@
 
 A restore of an earlier state brings erased content back, so the operator pastes that list into redis-cli. The test does
 so for every kind of erasure, on streams whose names need quoting. Each payload has a numbered "mark", by which the test
-finds it in replies and in the node's files."""
+finds it in replies and in the node's files. The entry id `N-1` is version N, and `$all` reads all events. `wait_gone`
+waits until the node reports that compaction has removed all erased content."""
 
 import shutil
 import subprocess
@@ -88,6 +89,8 @@ def test_the_listed_commands_erase_the_same(start, erased, source):
 
 
 def test_erasing_below_a_version(erased):
+    """BELOW erases and trims all earlier versions, and returns how many the stream still had. It takes no id or
+    time."""
     with erased[0].client() as client:
         assert client.ok("XDELEX", "below", "IDS", "BELOW", 3) == 0
         send(client, [("XADD", "below", "*", "event_name", "Noted")] * 5)

@@ -2,8 +2,8 @@
 
 Each deletion is recorded as an event of the stream `$deletions`, here of the type Trimmed. With this setting, a
 subscription without a filter skips those events. A skipped event must take no place in the WINDOW, the number of pushes
-that may be unacknowledged. "The original" is the earlier SierraDB in Rust, whose client library works with this
-server."""
+that may be unacknowledged. "The original" is the earlier SierraDB in Rust, whose client library works with this server.
+EPSUB subscribes to partitions, and `ESUB $all` to all events. EACK acknowledges the pushes up to a cursor."""
 
 import pytest
 from support.node import wait_for

@@ -2,7 +2,11 @@
 
 A bucket evicts such settings from memory, and must find them again when a stream is read or refilled. That must hold on
 every replica, after restarts, and together with version 0.4.0, which keeps a timer for each. All STREAMS get MAXAGE 1
-and MAXLEN 2. Then REMOVED lose their setting, and CHANGED get only MAXLEN 1."""
+and MAXLEN 2. Then REMOVED lose their setting, and CHANGED get only MAXLEN 1.
+
+A bucket is one replicated log. The metric `timers` counts the settings that need one. XINFO STREAM fails for an empty
+stream without a setting. `OLD.build()` has the programs of version 0.4.0, and `cluster.start()` starts the nodes that
+are stopped."""
 
 from pathlib import Path
 
@@ -88,6 +92,8 @@ def test_an_upgrade_drops_dead_timers_and_a_downgrade_has_their_settings(start):
         with node.client() as client:
             while len(node.segments()[0]) < 10:
                 client.pipeline(("XADD", "filler", "*", "a", number) for number in range(5000))
+        # A sealed segment's file `groups` is a snapshot with the timers. Once the early ones are gone, no snapshot has
+        # the dead timers, and the old version must still find their settings.
         snapshots = [Path(path).with_name("groups") for path in node.segments()[0]]
         wait_for("old snapshots are pruned", lambda: sum(map(Path.exists, snapshots)) <= 3)
         for build in OLD.build(), new:

@@ -2,7 +2,10 @@
 
 With ACKED, an event is removed only when every consumer group that may deliver it has acknowledged it. That includes
 groups on virtual keys such as `$all`. XDELEX replies for each id with 1 (erased), 2 (a group still needs it) or -1 (no
-such event). The id `N-1` is version N. Only streams named `stream*`, as `name` is, may be deleted in."""
+such event). The id `N-1` is version N. Only streams named `stream*`, as `name` is, may be deleted in.
+
+`retention` gives [MAXLEN, MAXAGE, ACKED], with 0 for what isn't set. The rule in `deletion.rules` keeps 3 events of its
+stream. `group.drain()` reads and acknowledges all events, and returns their ids."""
 
 import json
 
@@ -42,6 +45,7 @@ def test_maxlen_trims_at_once_and_at_each_append(client, name):
     assert stored(client, name) == ["7-1", "8-1"]
     client.pipeline([("MULTI",), *(("XADD", stream, "*", "a", 1) for stream in ("x", "y", "z", name)), ("EXEC",)])
     assert stored(client, name) == ["8-1", "9-1"]
+    # With `delay`, this stores a schedule, and the node then appends a copy of it.
     client.ok("XADD", name, "*", "event_name", "Due", "delay", 0)
     wait_for("the copy has come", lambda: stored(client, name) == ["10-1", "11-1"])
     assert client.ok("XCFGSET", name, "PERSIST") == b"OK" and retention(client, name) == []
@@ -114,6 +118,8 @@ def test_maxage_with_acked_waits_for_the_groups(client, name):
     ("$all", "MATCH @-*", True), ("$all", "MATCH other-*", False), ("$tag-other", "", True),
 ])
 def test_groups_on_virtual_keys_hold_events_back(client, name, key, options, holds):
+    """`$ce-X` has the streams `X-...`. A group on a type (`$et-`) or a tag needs every event that it hasn't passed,
+    even one that doesn't match. `got[0]` is the event of `beside`, and `got[N + 1]` version N."""
     category = name.replace("-", "")
     stream, beside = f"{category}-1{{k}}", f"{category}-2{{k}}"
     group = Group(client, key.replace("@", category), name).create("$", *options.replace("@", category).split())
@@ -149,6 +155,7 @@ def test_they_are_refused_in_a_transaction_and_beyond_their_limit(client, name):
 
 @pytest.mark.slow
 def test_a_drained_queue_is_empty_in_whatever_order_it_was_done(client, name):
+    """XACKDEL leaves placeholders, and moves the stream's start only past those at its beginning."""
     ids = [id.decode() for id in client.pipeline([("XADD", name, "*", "n", n) for n in range(6000)])]
     group = Group(client, name).create()
     assert len(group.read_all("ann")) == 6000

@@ -1,7 +1,11 @@
 """Tests the field `start` of `ESCAN ... STATE`, which tells a reader why a stream's oldest events are missing.
 
 Once a stream has been empty, it is "deleted" if all its events were erased, and otherwise "trimmed". That stays so
-after new appends, compaction and restarts. TRIMS and ERASURES are the ways to empty a stream of two events."""
+after new appends, compaction and restarts. TRIMS and ERASURES are the ways to empty a stream of two events.
+
+`state` is that read, and its rows have only the version. `commit` stores events, and returns their versions. The entry
+id `N-1` is version N. The server finds the reason in the "deletion log", which records the deletions of a partition.
+Names with the same text in braces share a partition."""
 
 import pytest
 from support import marks

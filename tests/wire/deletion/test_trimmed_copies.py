@@ -3,7 +3,11 @@
 A trimmed event can still be found by its tag until compaction removes it from the log. It must then also leave the
 sorted runs (copies of sealed segments, ordered by stream), and the archive with its bucket's next erasure. Each of 300
 sessions has one event, with its number as a tag and as a "mark" in its payload, which `on_disk` finds in files. All
-other events have the mark KEPT."""
+other events have the mark KEPT.
+
+A bucket is one log, in segment files. RUNS_CONFIG gives one bucket with small segments, and compaction within a second.
+The archive is the continuous backup, and `marks_in` finds its marks. `$tag-TAG` reads the events with a tag.
+`wait_gone` waits until the node reports that all erased content has left every disk and the archive."""
 
 from pathlib import Path
 
@@ -46,6 +50,7 @@ def test_runs_have_only_what_a_tag_finds(start):
         wait_for("compaction", lambda: not client.ok("XRANGE", "$tag-mark:0", "-", "+"))
         assert 0 not in on_disk(node.dir)
         wait_for("the other segments", lambda: on_disk(node.dir) == found(client) | {KEPT}, every=0.2)
+    # The runs were cleaned in place. That event would report one that is rebuilt instead.
     assert "run.outdated" not in node.log_text()
 
 
@@ -81,6 +86,7 @@ def test_the_tag_on_every_node_finds_what_any_disk_has(tmp_path, next_port):
 
 
 def test_a_repair_leaves_nothing_in_the_runs_that_the_others_have_compacted(tmp_path, next_port):
+    """The node `late` doesn't compact by itself, but repairs its corrupt segment from replicas that have."""
     with loopback_cluster(tmp_path, Ports.take(next_port), config=RUNS_CONFIG) as cluster:
         *others, late = cluster.nodes
         late.config = late.config | {"deletion.within_ms": 3_600_000}

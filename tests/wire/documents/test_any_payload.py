@@ -1,4 +1,7 @@
-"""The documented programs that follow everything go on beside a payload that is no text."""
+"""Tests that the manual's Python programs which read all events go on after a payload that isn't UTF-8.
+
+The test takes a page's first program that contains `word`, and runs it against a node with such an event and a later
+one. `says` is output that the program prints only once it is past the binary event."""
 
 import subprocess
 import sys

@@ -2,8 +2,10 @@
 
 The examples must leave the same events as without losses, which shows that their retries are idempotent. A program must
 also print its documented output, if need be in a later run. A command that a person types may show its error.
-`doc_tables.snippets` returns a page's code blocks, and `Page` runs ("plays") them with port 9090 mapped to the
-proxy."""
+`doc_tables.snippets` returns a page's code blocks, and `Page` runs ("plays") them with port 9090 mapped to the proxy. A
+snippet's `why_not` is the page's reason for not running it, and `place` is its file and line. `page.run` compares a
+program's output with the page's. The proxy loses the replies of the next `appends_to_lose` appends, but never that of a
+repeat, and lists those requests in `lost`."""
 
 import copy
 import json
@@ -25,7 +27,7 @@ LOSSES_MAX = 12  # in each example: some append hundreds of times
 # Examples in these languages retry by themselves. A program in another language stops at the error.
 RETRYING = {"python"}
 ACCOUNTS = "examples/accounts/README.md"
-QUICK = {"docs/guides/transactions.md"}
+QUICK = {"docs/guides/transactions.md"}  # the pages that aren't marked as slow
 
 
 def is_played(snippet):
@@ -103,6 +105,7 @@ def test_loops_in_a_shell_have_idempotency_keys():
     (["run", "XADD", "{}", "*", "event_name", "Placed"], "", False),
     (["append", "{}"], json.dumps({"name": "Placed"}) + "\n", True)], ids=["run", "append"])
 def test_the_command_line(node, client, name, words, lines, succeeds):
+    """`run` doesn't retry, so it fails although its event is stored. `append` retries idempotently."""
     with Proxy(node.port) as proxy:
         proxy.appends_to_lose = 1
         done = subprocess.run([node.binary, "--connect", f"127.0.0.1:{proxy.port}",

@@ -1,6 +1,8 @@
 """Runs the DuckDB query of docs/reference/command-line.md#sql-over-events on the export that the page shows.
 
-`doc_tables.snippets` returns the page's code blocks. `page.run` runs one, and compares its output with the page's."""
+`doc_tables.snippets` returns the page's code blocks. `page.run` runs one, and compares its output with the page's.
+`page.console(snippets[0])` runs the page's first example, which stores order-17 with its payment. The query sums the
+payments of each stream."""
 
 import fcntl
 import subprocess

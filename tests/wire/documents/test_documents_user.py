@@ -1,7 +1,9 @@
 """Tests that the ACL line in docs/reference/libraries.md allows all that the Python library needs, and no other stream.
 
 That line defines the user `shop`, who works with the streams `order-*`. The test appends, decides with a snapshot, runs
-a worker, erases and projects as that user."""
+a worker, erases and projects as that user. `decide` runs a function that reads and returns the events to append, and
+retries it after a conflict. `view.fold` computes a stream's state, and keeps snapshots of it in a stream `folded-...`.
+`$ce-order` is the key of all streams `order-*`, and `$all` that of all events."""
 
 import re
 from collections.abc import Callable

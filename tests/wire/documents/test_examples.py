@@ -63,6 +63,8 @@ def test_programs_run_with_the_recommended_permissions(start: Callable[..., Node
 
 @pytest.mark.slow
 def test_the_process_manager_with_any_partition_key(start: Callable[..., Node]) -> None:
+    """The guide's worker appends an invoice for each paid order. Text in braces in a name selects its partition key, so
+    these orders have keys of each kind."""
     node, key = start(), "{0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11}"
     invoices = {"order-17": "invoice-order-17", "order-{cart-9}": "invoice-order-{cart-9}",
                 "{acme}order-18": "invoice-{acme}order-18", f"{key}order-19": f"invoice-{key}order-19"}

@@ -1,7 +1,11 @@
 """Tests the exporters in examples/moving, which migrate events from Redis, PostgreSQL and KurrentDB.
 
 Each exporter prints JSON lines for `sierradb append`. All events must arrive once, in their order and with their times,
-also if the export is repeated. Redis and PostgreSQL are real local servers, and KurrentDB is a mock."""
+also if the export is repeated. Redis and PostgreSQL are real local servers, and KurrentDB is a mock.
+
+`append` stores a line with a known id only once, but counts it as stored. An exporter keeps the source's id as
+`event_id` in the metadata, if that is empty or a JSON object without one. The `name` fixture is an unused stream.
+`$et-TYPE` and `$tag-TAG` read the events of a type and of a tag."""
 
 import contextlib
 import json
@@ -93,6 +97,7 @@ def test_redis_entries_keep_their_type_and_tags(node: Node, client: resp.Client,
 @pytest.mark.slow
 def test_redis_groups_go_on_where_they_were(node: Node, client: resp.Client, name: str,
                                             old_redis: tuple[resp.Client, list[str]]) -> None:
+    """The exporter prints a command for each group on stderr. A group resumes at its oldest pending entry."""
     redis, program = old_redis
     ids = [redis.ok("XADD", name, "*", "n", number) for number in range(5)]
     for group, position in ("new", 0), ("half way", ids[2]), ("done", "$"), ("pending", 0):
@@ -116,6 +121,8 @@ def test_redis_groups_go_on_where_they_were(node: Node, client: resp.Client, nam
 @pytest.mark.slow
 def test_redis_keys_that_need_another_name(node: Node, client: resp.Client,
                                            old_redis: tuple[resp.Client, list[str]]) -> None:
+    """Here a leading `{UUID}` is a partition key, and `$` is reserved. A name has at most 255 bytes, and the exporter
+    needs it in UTF-8."""
     redis, program = old_redis
     tagged = [f"{{{uuid.uuid4()}}}:events" for _ in range(40)]
     for keys, advice in (tagged, "--prefix"), (["$jobs"], "--prefix"), ([b"\xff"], "RENAME"), (["k" * 256], "RENAME"):
@@ -261,6 +268,8 @@ def kurrentdb(stored: list[tuple[int, str, int, str, bytes, bytes]], began_ms: i
 
 
 def test_kurrentdb_as_its_readers_see_it(node: Node, client: resp.Client, name: str) -> None:
+    """In KurrentDB, the stream `$$NAME` has the limits of NAME: `$tb` (truncate before), `$maxCount` and `$maxAge`. The
+    last entry counts. Events that those hide, and system streams, must not be exported."""
     def written(stream: str, *types: str, first: int = 0) -> list[tuple[str, int, str, bytes, bytes]]:
         return [(f"{name}-{stream}", first + number, kind, b"", b"") for number, kind in enumerate(types)]
 

@@ -1,7 +1,9 @@
 """Tests that a trim or an erasure doesn't get slower with the pending events of other streams.
 
 A consumer group has 3000 unacknowledged events in streams of the partition key `busy`. The same 1000 commands run on a
-stream of another key, and then on one of that key. The second run must take less than five times the CPU time."""
+stream of another key, and then on one of that key. The second run must take less than five times the CPU time. A name's
+text in braces selects its partition key. The group's key `$ce-X` has all streams `X-...`, and ACKED trims only what no
+group needs. `cpu_us_of` measures the node's CPU time during a call."""
 
 import pytest
 from support.bystanders import cpu_us_of

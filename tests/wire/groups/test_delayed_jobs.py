@@ -5,7 +5,11 @@ with the real type, and only that goes to consumer groups. Any later append to t
 schedule. ACKED must keep a schedule that waits, and an erasure must take a schedule and its copy together.
 
 The id `N-1` is version N. XDELEX replies for each id with 1 (erased) or 2 (still needed). Every job is tagged, so that
-`readable` finds it even after a trim."""
+`readable` finds it even after a trim.
+
+With ACKED, a command removes only events that no group needs. XDELEX and XACKDEL also erase the cancelled or replaced
+schedules directly before an event, and then move the stream's start past its leading erased events. XDEL does neither.
+Groups on `$` keys read a category (`$ce-`), a type, a tag or all events."""
 
 import json
 import re
@@ -130,6 +134,7 @@ def test_acked_keeps_a_schedule_whose_copy_is_needed(client, stream):
 @pytest.mark.parametrize("command", ["XDEL", "XDELEX", "XACKDEL"])
 @pytest.mark.parametrize("kept", [0, 1])
 def test_the_copy_takes_a_schedule_that_is_trimmed(client, stream, command, kept):
+    """If the trim removes the copy too, it is no longer pending, so XACKDEL erases nothing."""
     group = Group(client, stream).create()
     _, copy = fire(client, stream, "secret")
     group.ids()
@@ -174,6 +179,7 @@ def test_the_start_moves_past_a_schedule_whose_job_was_erased_otherwise(client, 
 
 @pytest.mark.slow
 def test_more_replaced_schedules_than_a_deletion_lists_go_with_the_start(client, stream):
+    """One deletion takes at most 10,000 such schedules, so 50 schedules and the first job stay readable at first."""
     client.pipeline([job(stream, "first"), *[job(stream, "replaced", delay=HOUR_MS)] * 10_050, job(stream)])
     assert client.ok("XDELEX", stream, "IDS", 1, "10051-1") == [1] and len(readable(client, stream)) == 51
     assert client.ok("XDELEX", stream, "IDS", 1, "0-1") == [1] and client.ok("XLEN", stream) == 0
@@ -204,6 +210,8 @@ def test_status_names_a_schedule_that_waits_for_its_key(start):
 
 
 def waits_for_its_key(start, delay_ms):
+    """Returns False if the lock came too late. `held_transfer` locks the partition key of SOURCE, which `beside`
+    shares."""
     with start() as node, node.client() as client:
         beside = f"deadline{{{SOURCE}}}"
         client.ok("XADD", beside, "*", "event_name", "Due", "due", due := now_ms() + delay_ms)
@@ -235,6 +243,8 @@ def test_persist_works_in_a_stream_that_has_left_deletion_streams(start):
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--buckets", 8)])
 def test_a_restore_names_what_maxage_will_trim_and_leaves_time_to_keep_it(start, tmp_path, options):
+    """The time since the backup doesn't count as age, so nothing is trimmed at the start. The command lists the 10
+    shortest ages. `clocks.advance` lets time pass for the nodes."""
     clocks, config = Clocks(tmp_path / "clocks"), {"deletion.streams": "*"}
     with start(config, build=clocks.build) as node, node.client() as client:
         for days in range(12, 0, -1):

@@ -2,7 +2,9 @@
 
 A delivered event waits for redelivery in three ways: the backoff after XNACK, an explicit DELAY, or its lease. `begin`
 makes six groups, for each way on a stream and on a category. `clocks.advance` lets time pass for the node, and
-`clocks.jump` moves only its wall clock. docs/guides/groups.md has the contract."""
+`clocks.jump` moves only its wall clock. docs/guides/groups.md has the contract.
+
+`$ce-job` is the key of the category, which has all streams `job-...`. `group.ids` reads once, and returns the ids."""
 
 import os
 import signal
@@ -53,6 +55,8 @@ def test_a_jump_of_the_clock_changes_no_wait(start, tmp_path, jump_s):
 @pytest.mark.parametrize("fills_segment", [False, True])
 @pytest.mark.parametrize(("jump_s", "left_s"), [(0, WAIT_S / 2), (-2 * HOUR_S, WAIT_S)])
 def test_after_a_restart_no_delay_outlasts_its_length(start, tmp_path, jump_s, left_s, fills_segment):
+    """The log has each delay's end and its length. A restarted node waits until that end by its wall clock, but no
+    longer than the length. Leases begin anew at a start, so only the first four groups are checked."""
     clocks = Clocks(tmp_path / "clocks")
     with start(CONFIG, build=clocks.build) as node:
         with node.client() as client:
@@ -70,6 +74,8 @@ def test_after_a_restart_no_delay_outlasts_its_length(start, tmp_path, jump_s, l
 
 
 def test_a_new_netd_takes_a_stored_position_that_is_ahead_of_its_clock(start, tmp_path):
+    """A position in the global order is derived from the time, and a group can't start in the future. netd, the process
+    for clients, knows no stored position after its restart, but must not refuse this one by its clock."""
     clocks = Clocks(tmp_path / "clocks")
     node = start(CONFIG, build=clocks.build)
     with node.client() as client:

@@ -2,7 +2,12 @@
 
 A pending event is delivered but not acknowledged. It may be held by a consumer, delayed by XNACK, or parked (a dead
 letter). A deletion command acknowledges all of these. If an append's MAXLEN trims an event, its consumer keeps it until
-the group has PENDING_MAX events and needs the room. In the tables, `@` stands for the test's own category."""
+the group has PENDING_MAX events and needs the room. In the tables, `@` stands for the test's own category.
+
+The key `$ce-X` has the streams whose names begin with `X-` or `X:`, without a leading `{UUID}` (KEY), which only sets
+the partition key. A group on a `$` key is "ordered", and delivers trimmed events until compaction. `group.ids()` reads
+once as ann, `group.drain()` reads and acknowledges everything, and XNACK FATAL parks an event. The rule in
+`deletion.rules` trims the streams `last...` at each append."""
 
 import pytest
 from support.groups import PARKED, Group
@@ -84,6 +89,7 @@ def test_a_consumer_keeps_what_an_append_trims_until_its_group_is_full(client, c
     slow, dead, delayed, parked, late = group.ids()
     assert group.delay(HOUR_MS, delayed) == group.nack("FATAL", parked) == 1
     add(client, stream, PENDING_MAX, *options)
+    # The trim drops the delayed and the parked event. `late` goes as soon as it is delayed, too.
     wait_for("those with a consumer are left", lambda: left(group) == 3)
     assert group.ack(slow) == group.delay(HOUR_MS, late) == 1
     wait_for("one is left", lambda: group.pending() == [(dead, "ann", 1)])
@@ -125,6 +131,7 @@ def test_a_deletion_acknowledges_any_number_of_events(start, segment):
             group.read_all("dead")
         for versions in range(0, 4500, 2), range(1, 1000, 2):
             assert client.ok("XDEL", "big-{k}", *(f"{version}-1" for version in versions)) == len(versions)
+        # Of the 4500 events of big-{k}, 2750 are erased. The category's groups also have the 4500 of the other stream.
         wait_for("the erased ones are gone", lambda: [left(group, True) for group in groups] == [1750] * 3 + [6250] * 3)
         assert client.ok("DEL", "big-other{k}") == 1
         wait_for("one stream is left", lambda: [left(group, True) for group in groups] == [1750] * 6)

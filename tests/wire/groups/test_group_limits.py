@@ -2,7 +2,12 @@
 
 An event that has used up its deliveries is "parked": it becomes a dead letter of the consumer PARKED. A group may have
 PENDING_MAX unacknowledged events. Parked ones count for that only in an "ordered" group, one on a `$` key.
-`group.ids()` reads once as the consumer ann, and `group.pending()` returns (id, consumer, deliveries)."""
+`group.ids()` reads once as the consumer ann, and `group.pending()` returns (id, consumer, deliveries).
+
+The key `$ce-X` has the streams `X-...`. XNACK FAIL counts the delivery, FATAL parks the event at once, and SILENT takes
+the delivery back and unparks it. `group.delay` is XNACK FAIL with DELAY, and `group.claim` a read with CLAIM. "The
+setting" is a group's own MAXDELIVERIES. Without it, an ordered group has `groups.max_deliveries`, which claims
+ignore."""
 
 import pytest
 from support.groups import PARKED, Group, entries
@@ -129,6 +134,7 @@ def test_a_full_ordered_group_names_its_parked_events(client, name):
 def test_an_existing_group_is_busy_with_any_id(client, name, key):
     key = key.format(name)
     Group(client, key, name).create("$")
+    # On some of the keys, a new group would be refused for these starts. BUSYGROUP comes first.
     for id in "20-6", "0-3", now_ms() // 1000, now_ms() + HOUR_MS:
         assert client.cmd("XGROUP", "CREATE", key, name, id, "MKSTREAM").code == "BUSYGROUP"
     assert client.cmd("XGROUP", "CREATE", key, name, "soon").code == "ERR"
@@ -152,6 +158,8 @@ def test_a_rewound_group_has_each_event_once_in_a_reply(client, name, is_release
 
 @pytest.mark.parametrize("limit", [0, 2])
 def test_after_a_lease_a_stream_group_that_parks_delivers_events_alone(make, limit):
+    """After a lease has expired, each event gets its own reply, so that one which crashes its worker gets no other
+    parked."""
     group = make("{}-1", "LEASE", 100, "MAXDELIVERIES", limit, events=3)
     poison, *healthy = group.ids()
     wait_until_ms(now_ms() + 101)

@@ -3,7 +3,12 @@
 An event is delivered again when its lease ends, and is "parked" as a dead letter after MAXDELIVERIES. A group on a `$`
 key is "ordered": it withholds an event while an earlier one of the same partition key (or stream, with ORDER STREAM) is
 pending. `group.ids()` reads once, by default as ann, and `group.pending()` returns (id, consumer, deliveries). In the
-tables, `@` stands for the test's own category."""
+tables, `@` stands for the test's own category.
+
+`$ce-X` has the streams `X-...`, and names with the same text in braces share a partition key. XNACK FAIL counts the
+delivery, SILENT doesn't, and FATAL parks the event. `group.delay` is XNACK with DELAY, after which the event's consumer
+is "". `group.claim` reads with CLAIM, and returns (id, idle ms, earlier deliveries). A setting of 0 means the default.
+A group on a stream has neither a lease nor parking by default."""
 
 import pytest
 from support import ids as keys
@@ -97,6 +102,7 @@ def test_a_stream_group_redelivers_and_parks_only_if_asked(client, name):
 
 
 def test_retries_back_off_and_hold_up_their_stream(client, category):
+    """The backoff doubles from its first value up to its maximum."""
     stream = f"{category}-1"
     group = Group(client, f"$ce-{category}").create(0, "BACKOFF", 100, 250, "MAXDELIVERIES", 4)
     add(client, stream, "First"), add(client, stream, "Second")
@@ -185,6 +191,7 @@ def test_order_stream_lets_workers_share_a_partition_key(client, category):
 
 
 def test_a_transaction_acknowledges_in_the_order_of_each_stream(client, category):
+    """In a transaction, XACK is a guard: EXEC returns null while an earlier event of that stream is pending."""
     group = Group(client, f"$ce-{category}").create(0, "ORDER", "STREAM")
     for n in 1, 2, 2, 3:
         add(client, f"{category}-{n}{{school}}")
@@ -209,6 +216,8 @@ def test_claim_only_shortens_the_lease_of_an_ordered_group(client, category):
 
 
 def test_a_group_begins_at_an_id_a_position_or_a_time(client, category):
+    """The group starts after the given point. An id of XRANGE on this key is a position in the global order, `MS-REST`.
+    "20-6" has the form of the group's own ids, which are no start."""
     key, times = f"$ce-{category}", []
     for n in range(40):
         add(client, f"{category}-{n % 13}", f"E{n:02}")

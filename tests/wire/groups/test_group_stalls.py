@@ -5,7 +5,10 @@ blocks the later ones of its stream. These then count as lag, not as pending. do
 
 `Orders` is such a group, with streams in one partition. It names an event by its stream and version, as in `a0`. Its
 `pending()` returns (event, consumer, deliveries). `finish_orders` acknowledges events in one transaction with an
-append."""
+append.
+
+`$ce-X` has the streams `X-...`, and `$et-X` the events of that type. XNACK SILENT releases an event without counting
+its delivery. `overview` parses `INFO groups`. The rule in `deletion.rules` keeps one event of the streams `last...`."""
 
 import pytest
 from shared.metrics import metrics_of
@@ -73,6 +76,7 @@ def test_events_behind_one_that_no_claim_gets_are_lag(orders, mode):
     orders.add("a0 a1 a2 a3 b0")
     assert orders.read("ann") == "a0 a1 a2 a3 b0" and orders.nack(mode, "a1") == 1
     assert orders.pending() == orders.pending("ann") == [("a0", "ann", 1), ("b0", "ann", 1)]
+    # a2 and a3 wait behind a1. A released a1 counts as lag too, but a parked one doesn't.
     assert counts(orders.group) == (2, 2 + (mode == "SILENT")) and orders.group.consumers()["ann"] == 2
     assert orders.client.ok("XPENDING", orders.group.key, orders.name)[::3] == [2, [[b"ann", b"2"]]]
     assert orders.read("ann", start=orders.ids["a0"]) == "b0"
@@ -138,6 +142,7 @@ def test_the_metric_of_lag_falls_without_a_request(start):
 
 @pytest.mark.slow
 def test_a_hung_group_stops_no_other(start):
+    """A bucket (one log) allows 100,000 pending events in all. Beyond that, each group may still have 100."""
     with start({"bucket.count": 1, "groups.max_pending": 100000, "groups.lease_ms": 3600000}) as node, \
             node.client() as client:
         for _ in range(10):
@@ -175,6 +180,8 @@ def test_status_log_and_metrics_tell_of_a_full_partition(start):
 
 
 def test_event_types_of_the_deletion_log_are_the_clients(client, category):
+    """A DEL is recorded as an event of the type Deleted in the stream `$deletions`. A filter for that type gets only
+    the clients' own events, unless it names that stream."""
     def streams(*words):
         return [event["stream_id"] for event in scan(client.ok("EPSCAN", PARTITION, first, "+", *words))[1]]
 

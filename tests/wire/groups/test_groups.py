@@ -1,10 +1,15 @@
 """Tests what consumer groups do beyond Redis: keys with `$`, limits, blocked reads, permissions and metrics.
 
-A group can read a stream, `$partition-N`, `$all`, a category (`$ce-NAME`) or an event type (`$et-NAME`). The last three
-span partitions, and their ids are `PARTITION-N`, where N is the sequence plus 1. One reply has events of only one
-bucket, so `read_all` repeats the read. PARKED is the consumer that has a group's dead letters.
+A group can read a stream, `$partition-N`, `$all`, a category (`$ce-NAME`, the streams `NAME-...` and `NAME:...`) or an
+event type (`$et-NAME`). The last three span partitions, and their ids are `PARTITION-N`, where N is the sequence plus
+1. One reply has events of only one bucket, so `read_all` repeats the read. PARKED is the consumer that has a group's
+dead letters.
 
-tests/wire/test_side_by_side.py compares groups on a stream with Redis, and test_groups_ordered.py tests their order."""
+tests/wire/test_side_by_side.py compares groups on a stream with Redis, and test_groups_ordered.py tests their order.
+
+The node has 32 partitions in 4 buckets, each with its own log and process. `append_each` appends one event to each
+stream, and returns the replies. `overview` parses `INFO groups`. XNACK FAIL or SILENT releases an event, and FATAL
+parks it. `either` is a connection in RESP2 or RESP3."""
 
 import signal
 import socket
@@ -227,6 +232,7 @@ def test_commands_of_a_pipeline_keep_their_order(client: Client, category: str) 
 
 
 def test_an_approximate_limit_removes_nothing(either: Client, name: str) -> None:
+    """This node allows no deletion. An XADD with `~` then appends without trimming, and an exact trim is refused."""
     for limit in [("MAXLEN", "~", 1), ("MINID", "~", "5-0"), ("MAXLEN", "~", 0, "LIMIT", 100)] * 100:
         either.send("XADD", name, *limit, "*", "a", "b")
     assert [either.reply() for _ in range(300)] == [b"%d-1" % version for version in range(300)]
@@ -299,6 +305,7 @@ def test_a_consumer_that_has_left_gets_nothing(node: Node, group: Group) -> None
 
 
 def test_an_answer_that_nobody_takes_is_given_back(node: Node, client: Client, name: str) -> None:
+    """The client resets its connection while the paused bucket has its read. That delivery must not count."""
     group = Group(client, name).create()
     bucket = append_each(client, name)[0]["partition_id"] % 4
     node.kill_child(bucket, signal.SIGSTOP)
@@ -386,6 +393,7 @@ def test_figures_show_a_parked_event(start: Callable[..., Node]) -> None:
         done, parked, *_ = given = group.read("ann") + group.read_all("bob")
         assert len(given) == 20 and group.ack(done[0]) == group.nack("FATAL", parked[0]) == 1
         append_each(client, parked[1]["stream_id"].decode(), "order-20", "order-21")
+        # The lag is the two new streams' events, and the one that waits behind the parked event.
         line = overview(client)[b"$ce-order", b"billing"]
         assert line.pop("oldest_ms") >= 0 and line == {"consumers": 2, "lag": 3, "pending": 18, "parked": 1}
         wanted = {"lag_events": 3, "pending_events": 18, "parked_events": 1, "acknowledged_events_total": 1}

@@ -2,7 +2,11 @@
 
 A parked event is a dead letter. `parked_group(client, category, n)` makes the group `g` on a category of n streams,
 each with a parked event Paid and an event Sent that waits behind it. It returns the group and the parked ids.
-`job_queue(client, stream, n)` makes the group `g` on a stream with n unread events."""
+`job_queue(client, stream, n)` makes the group `g` on a stream with n unread events.
+
+The category X has the key `$ce-X`. The entry id `N-1` is a stream's version N. `show_group` returns the JSON of `groups
+show`, and `groups_error` the stderr of a command that must fail. `group.drain()` reads and acknowledges all events, and
+returns their ids. A group on `$all` has a part in each bucket, one of the store's logs."""
 
 import json
 import signal
@@ -194,6 +198,7 @@ def test_on_another_machine_and_with_few_permissions(start: Callable[..., Node],
             return sierradb(node, "groups", *words, *login, env={"REDISCLI_AUTH": "secret-of-the-viewer"}, here=False)
 
         assert json.loads(as_viewer().stdout)["parked"] == 1
+        # The viewer may not read the event itself, so its stream, version and type are left out.
         assert json.loads(as_viewer("show", group.key, "g").stdout)["parked_events"] == [
             {"id": parked[0], "deliveries": 1}
         ]

@@ -2,7 +2,12 @@
 
 That state is stored in the log. The file `groups` beside a sealed segment is only a snapshot of it, which the node must
 rebuild if it is lost or corrupt. Most tests start a copy of the node `used`, and compare its groups' pending and parked
-(dead-lettered) events, and their next deliveries, with the original's."""
+(dead-lettered) events, and their next deliveries, with the original's.
+
+A bucket is one log, in segment files, and has its own process. netd is the process for clients. KEYS are a stream, a
+partition, all events, a category and an event type. `overview` parses `INFO groups`. An id on `$all` is `PARTITION-N`,
+with N the sequence plus 1. A store's data format rises with its first group, after which version 0.1.0 can't open
+it."""
 
 import json
 import os
@@ -27,7 +32,8 @@ KEYS = ("order-0", "$partition-1", "$all", "$ce-order", "$et-Paid")
 
 
 def work(client: Client, rounds: range) -> None:
-    """Each round fills a third of a segment, and leaves every group with events in every state."""
+    """Each round fills a third of a segment, and leaves every group with events in every state. Of a reply's events,
+    number 2 is acknowledged in a transaction, 3 released, 4 parked and 5 left pending."""
     for number in rounds:
         client.pipeline(("EAPPEND", stream, "Paid" if at % 2 else "Placed", "PAYLOAD", os.urandom(2000))
                         for at, stream in enumerate(["order-0"] * 6 + [f"order-{number}-{at}" for at in range(14)]))

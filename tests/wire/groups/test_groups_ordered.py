@@ -6,7 +6,12 @@ returns an event: FAIL counts the delivery, SILENT doesn't, and FATAL parks it. 
 
 `Orders` is such a group, with streams in one partition. It names an event by its stream and version, as in `a0`. Its
 `pending()` returns (event, consumer, deliveries). `finish_orders` acknowledges events in one transaction with an append
-for each, and returns None if that is aborted."""
+for each, and returns None if that is aborted.
+
+`$ce-X` has the streams `X-...`, and `$et-X` the events of that type. A name's text in braces selects its partition key.
+`orders.add` appends events, and `read`, `claim` and `claim_all` return the names of those they get. A released event
+has the consumer "". `exec_or_none` runs MULTI and EXEC. There XACK is a guard: it aborts the transaction unless its
+event is pending, and the earlier ones of its key are acknowledged by then."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -111,6 +116,7 @@ def test_without_acknowledgements_nothing_waits(orders: Orders) -> None:
 
 
 def test_an_event_that_comes_again_comes_alone(any_key: Orders) -> None:
+    """A failed event gets a reply of its own, so that it can't get others parked with it."""
     orders = any_key
     orders.add("a0 b0 a1")
     assert orders.read("ann") == "a0 b0 a1"

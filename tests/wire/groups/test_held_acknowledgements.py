@@ -1,7 +1,10 @@
 """Tests that an XACK in a two-phase commit takes effect, whatever happens to its event between prepare and commit.
 
 `held_transfer` commits one transfer from the stream SOURCE. It then keeps a second one, with the XACK added, prepared
-in bucket 0 until its block ends. Meanwhile the test returns, parks or claims the event."""
+in bucket 0 until its block ends. Meanwhile the test returns, parks or claims the event.
+
+Bucket 0 is the log that has partition 0, with JOBS and its groups. To "park" is to make an event a dead letter. SOURCE
+has two events if the second transfer has committed."""
 
 import pytest
 from support.groups import Group

@@ -1,7 +1,8 @@
 """Tests the notes of `sierradb status` and `cluster status` on consumer groups with parked events (dead letters).
 
 `parked_group(client, category, n)` makes a group on that category with n parked events. A note is no problem: the
-node's state stays healthy."""
+node's state stays healthy. The category X has the key `$ce-X`. Five groups get a note each, and further ones are only
+counted."""
 
 from collections.abc import Callable
 

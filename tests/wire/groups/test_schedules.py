@@ -2,7 +2,10 @@
 
 The "schedule" is stored at once, as an event of the type `$scheduled`. When it is due, the node appends a "copy" with
 the real type and the same content, but only if the schedule is still its stream's last event. Consumer groups get only
-the copy. The id `N-1` is version N."""
+the copy. The id `N-1` is version N.
+
+`$ce-X` is the key of the streams `X-...`, and `$all` that of all events. Names with the same text in braces share a
+partition key. A position in the global order is about the nanoseconds since 1970."""
 
 import json
 
@@ -73,6 +76,7 @@ def test_a_wrong_time_names_its_limit_and_stores_nothing(client, name, fields, e
 
 
 def test_in_a_plain_entry_they_are_data(client, name):
+    """An XADD without event_name may have any fields."""
     client.ok("XADD", name, "*", "delay", "soon", "due", 5)
     assert client.ok("XRANGE", name, "-", "+") == [[b"0-1", [b"delay", b"soon", b"due", b"5"]]]
 
@@ -82,6 +86,7 @@ def test_groups_get_only_the_copy(client, name):
     stream = f"{category}-1"
     groups = [Group(client, stream).create(), Group(client, f"$ce-{category}").create(),
               Group(client, "$all", name).create("$", "TAGS", category)]
+    # A client's own event of that type is no schedule, and is delivered.
     client.ok("XADD", stream, "*", "event_name", "$scheduled", "tags", category)
     assert [len(group.drain()) for group in groups] == [1, 1, 1]
     client.pipeline([(*schedule(stream, HOUR_MS), "tags", category)] * 300)
@@ -102,6 +107,7 @@ def test_only_the_last_event_of_a_stream_counts(client, name):
                         (deleted, ("DEL", deleted)), (trimmed, ("XTRIM", trimmed, "MAXLEN", 0))):
         assert not any(isinstance(reply, Error) for reply in client.pipeline([schedule(stream, 200), end]))
     client.ok(*schedule(empty, 0, "Due", "MAXLEN", 0))
+    # A retry with the same idempotency key (IDMP) keeps the first due time.
     assert [client.ok(*schedule(retried, delay, "Due", "IDMP", "p", "t")) for delay in (200, 0)] == [b"0-1"] * 2
     assert client.cmd(*schedule(retried, 0, "Other", "IDMP", "p", "t")).code == "EXISTS"
     replies = client.pipeline([("MULTI",), schedule(refused, 0), ("XADD", last, "5-1", "event_name", "E"), ("EXEC",)])

@@ -2,7 +2,9 @@
 
 A scheduled event is stored with the type `$scheduled` until it is due. A parked event is a group's dead letter.
 `job_queue(client, stream, n)` makes the group `g` on a stream with n unread events, and `show_group` returns the JSON
-of `sierradb groups show`. A position in the global order is milliseconds * 10**6 plus a counter."""
+of `sierradb groups show`. A position in the global order is milliseconds * 10**6 plus a counter.
+
+`$ce-X` is the key of the streams `X-...`. `export` returns all of a node's events as lines for `sierradb append`."""
 
 import datetime
 import json
@@ -75,6 +77,7 @@ def test_rewind_to_a_position_or_an_id_of_the_global_order(node: Node, client: C
     own, *_ = group.drain()
     for to, lag in (positions[0], 2), ("{}-{}".format(*divmod(positions[1], 10**6)), 1):
         assert json_lines(node, "groups", "rewind", group.key, "g", to)[0]["lag"] == lag == len(group.drain())
+    # The group's own ids name a partition and a sequence, and so no point in the global order.
     assert "ERR" in groups_error(node, "rewind", group.key, "g", own)
 
 
@@ -103,6 +106,7 @@ def test_find_shows_what_is_due(node: Node, client: Client) -> None:
 
 @pytest.mark.slow
 def test_an_import_has_no_timers_and_counts_those_that_waited(start: Callable[..., Node]) -> None:
+    """A schedule waits only while it is its stream's last event: here in `waits` and `replaced`."""
     source, target = start({"bucket.count": 1}), start({"bucket.count": 1})
     with source.client() as client:
         for stream in "waits", "replaced", "replaced", "cancelled":
@@ -130,6 +134,8 @@ def test_append_does_not_pretend_to_schedule(node: Node, client: Client) -> None
 
 @pytest.mark.slow
 def test_deletions_by_workers_and_retention(start: Callable[..., Node]) -> None:
+    """An erasure is listed as commands that repeat it. XACKDEL and XDELEX also move the stream's start past its leading
+    erased events, which is listed as BELOW."""
     node = start({"bucket.count": 1, "deletion.streams": "*"})
     with node.client() as client:
         job_queue(client, "q", 6).read("ann")

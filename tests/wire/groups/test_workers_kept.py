@@ -1,7 +1,10 @@
 """Tests that group settings, delays, schedules and retention survive kills, failover, growth, restores and compaction.
 
 A schedule is an event with a due time, at which the node appends a copy of it to its stream. Each must fire exactly
-once, and never early. All this state is in the log, and the files `groups` are only snapshots of it."""
+once, and never early. All this state is in the log, and the files `groups` are only snapshots of it.
+
+A bucket is one log, in segment files. The group's key `$ce-job` has the streams `job-...`. `group.delay` is XNACK with
+DELAY, after which the event is pending for the consumer "". XCFGSET sets a stream's retention."""
 
 import json
 import os
@@ -143,6 +146,8 @@ def test_a_single_node_grows_into_a_cluster_and_leaves_it(start, next_port):
 
 @pytest.mark.parametrize("words", ["", "--buckets 16", "--until @", "--until @ --buckets 8"])
 def test_a_restored_node_fires_what_has_become_due(start, tmp_path, words):
+    """`@` is a position from before the schedules fire and before "cancelled" is cancelled, so `--until` lets all of
+    them wait again. The one schedule that isn't due is that of Work."""
     node = start(CONFIG)
     with node.client() as client:
         work = Work(client)

@@ -2,7 +2,8 @@
 
 If Redis 8.8 or newer is on the PATH, every test also runs against it, which confirms the expected replies. XACKDEL and
 XDELEX reply for each id with 1 (deleted), 2 (a group still needs it) or -1 (not found). `group.claim` reads with CLAIM,
-and returns (id, idle ms, earlier deliveries)."""
+and returns (id, idle ms, earlier deliveries). With ACKED, a command removes only events that every group has
+acknowledged."""
 
 import pytest
 from support.groups import Group, entries_of
@@ -41,6 +42,8 @@ def stored(client, key):
 
 @pytest.mark.parametrize("hello", [2, 3])
 def test_claim_gives_released_then_idle_then_new_events(server, name, hello):
+    """As in Redis, FATAL sets the count of deliveries to the largest number, and SILENT takes one back. A released
+    event counts as idle since 1970."""
     with server.client(hello) as client:
         ids, group = fill(client, name, 6), Group(client, name).create()
         assert group.ids("ann", "COUNT", 5) == ids[:5]
@@ -124,6 +127,7 @@ def test_xdelex_acked_keeps_what_a_group_needs(client, name):
     assert client.ok("XDELEX", name, "ACKED", "IDS", 3, ids[0], ids[0], "9-1") == [1, -1, -1]
     group = Group(client, name).create()
     assert group.ids("ann", "COUNT", 2) == ids[1:3] and group.ack(ids[1]) == 1
+    # An id beyond the stream's end counts as needed, because the group hasn't reached it.
     assert client.ok("XDELEX", name, "ACKED", "IDS", 4, *ids[1:], "9-1") == [1, 2, 2, 2]
     assert stored(client, name) == ids[2:] and client.ok("XLEN", name) == 2
     assert client.ok("XDELEX", name, "IDS", 2, ids[3], ids[1]) == [1, -1]

@@ -1,7 +1,11 @@
 """Tests that --check-config judges the users file, the certificate and the data directory as a starting node would.
 
 The later tests cover the users file in a running node: the log's warnings about who is served, that a key pattern such
-as `~*-20` grants no key that begins with `$`, and that every ACL rule which Redis can print is accepted."""
+as `~*-20` grants no key that begins with `$`, and that every ACL rule which Redis can print is accepted.
+
+Keys with `$` are the server's: `$partition-N`, `$all`, a category (`$ce-`), an event type (`$et-`), and `$deletions-N`,
+which records a partition's deletions. EPSCAN and EPSUB read a partition. They are allowed with a MATCH that the user's
+patterns cover, and searches (EFIND, ESTREAMS, ENAMES) hide what the user may not read."""
 
 import os
 import subprocess
@@ -78,6 +82,7 @@ def test_a_data_directory_that_would_stop_the_start_is_refused(start):
     assert check(node.dir, node.config).returncode == 0
     assert "this data directory was created with 2" in refusal(node.dir, {"bucket.count": 4})
     node.stop()
+    # `boot` counts the node's starts, and meta.json has its fixed settings.
     write(Path(node.dir, "boot"), "nonsense")
     assert "/boot" in refusal(node.dir, node.config)
     write(Path(node.dir, "meta.json"), "{")
@@ -156,6 +161,7 @@ def test_every_rule_that_redis_lists_is_taken(start, tmp_path, next_port):
     assert len(names) > 300
     every = b"\nuser every on >pw ~* +@all " + b" ".join(b"-" + name for name in names)
     node = start({"bucket.count": 1, "network.users_file": write(tmp_path / "users", saved + every)})
+    # The users are default, granted, denied and every.
     wait_for("the users are read", lambda: "event=users.read users=4" in node.log_text())
     with node.client() as client:
         assert client.ok("ACL", "DRYRUN", "granted", "XLEN", "a") == b"OK"

@@ -49,4 +49,5 @@ def test_recorded_hellos_keep_no_node_out(make_cluster: Callable[..., Cluster], 
     with flood(tmp_path, port, hello, 2000, beside_loopback() or "127.0.0.2") as sent:
         seconds = netd_returns(cluster.nodes, 0)
     print(f"with {sent[0]} recorded hellos a second, {sent[1]} of them answered, netd is back after {seconds:.2f} s")
+    # The node must have answered some, or the flood would have tested nothing.
     assert sent[1] > 0, "none of them was believed"

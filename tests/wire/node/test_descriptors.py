@@ -1,6 +1,8 @@
 """Tests that a node stays within its limit of open files, and never mistakes a lack of descriptors for corruption.
 
-With SMALL_SEGMENTS, about four events fill a segment, and no cache keeps reads from opening the files."""
+With SMALL_SEGMENTS, about four events fill a segment, and no cache keeps reads from opening the files. A segment is a
+file of a bucket's log, and each bucket has its own process, which the node restarts. `$tag-t` and `$all` read the
+events with that tag and all events."""
 
 import contextlib
 import re
@@ -83,6 +85,7 @@ def test_a_limit_that_is_too_low_is_named_at_the_start(start: Callable[..., Node
 
 @pytest.mark.slow
 def test_the_read_cache_gives_way_to_the_links_of_many_buckets(start: Callable[..., Node]) -> None:
+    """The read cache (a "shelf" in the log) needs descriptors for each bucket, so the node runs without it."""
     node = start({"bucket.count": 32}, prefix=limit(96))
     with node.client() as client:
         for number in range(64):
@@ -98,4 +101,5 @@ def test_verify_without_descriptors_finds_no_corruption(start: Callable[..., Nod
     fill(node, range(10))
     node.stop()
     done = subprocess.run([*limit(4), node.binary, "verify", node.dir], capture_output=True, text=True, check=False)
+    # Status 2 means that the check couldn't run, and 1 would mean corruption.
     assert (done.returncode, "corrupt" in done.stdout) == (2, False)

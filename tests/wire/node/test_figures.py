@@ -1,7 +1,8 @@
 """Tests the history of metrics ("figures") that a node keeps in DIR/figures, and serves at the console's /api/figures.
 
 The file has a fixed size. For each period (hour, day, week) it has "slots" with the totals of one interval, which is
-half an hour for the week. It also has "marks", notes of events such as restarts. `past.write` fakes such a file."""
+half an hour for the week. It also has "marks", notes of events such as restarts. `past.write` fakes such a file. The
+console is served by the process webd, which `Web` asks. A slot's `measured` is the time that its samples cover."""
 
 import json
 import os
@@ -76,6 +77,7 @@ def test_they_outlive_processes_and_the_node(console: tuple[Node, Web]) -> None:
     node.stop()
     node.start()
     web = measuring(web.port)
+    # That is 300, and 400 after each of the three restarts, which are marked beside the two starts.
     assert [total(web, "appended", period) for period in ("hour", "day", "week")] == [1500] * 3
     assert marks(web).count("The node was started") == 2 and len(marks(web)) == 5
     assert path.stat().st_size == past.FILE_BYTES and b"private" not in path.read_bytes()
@@ -93,10 +95,12 @@ def test_old_and_torn_records_are_left_out(console: tuple[Node, Web]) -> None:
     web = measuring(web.port)
     week = figures(web, "week")
     kept = [slot for slot in week["slots"] if slot["appended"] > 0]
+    # Of the days 9 to 2 before now, five lie in the last week, with 48 slots each.
     assert 5 * 48 - 2 <= len(kept) <= 5 * 48 and total(web, "appended", "day") == 0
     assert [mark["text"] for mark in week["marks"] if mark["at"] < now - DAY_MS] == ["bucketd-0 was restarted"]
     node.stop()
     with open(os.path.join(node.dir, "figures"), "r+b") as file:
+        # This breaks the checksum of one slot.
         file.seek(past.offset("week", kept[9]["at"]) + 24)
         file.write(b"\x55")
     node.start()

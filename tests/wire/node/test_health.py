@@ -2,7 +2,10 @@
 
 Each test causes a fault. Readiness, `cluster status` and the metrics for alerts must agree on it (`check_shown`), and
 on its end (`wait_well`). netd is the node's process for clients, and bucketd-N that of bucket N. `wrapped_build` starts
-the buckets' processes, or netd, through a shell script, which sets limits or makes the start fail."""
+the buckets' processes, or netd, through a shell script, which sets limits or makes the start fail.
+
+A bucket is one log of the store. `/readyz` tells whether the node can serve, `/writez` whether it takes appends, and
+`/healthz` whether it is alive. A netd that can't load a changed file keeps the last good one in memory."""
 
 import contextlib
 import json
@@ -302,6 +305,7 @@ def test_without_netd(start, tmp_path):
 
 @pytest.mark.slow
 def test_a_lost_majority_leaves_readiness(make_cluster):
+    """The node stays ready, because it still serves reads. None of its 4 buckets has a leader."""
     cluster = make_cluster()
     cluster.start()
     for node in cluster.nodes[1:]:

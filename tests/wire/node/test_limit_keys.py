@@ -1,4 +1,7 @@
-"""Tests that a refusal at a configurable limit names the configuration key that sets the limit."""
+"""Tests that a refusal at a configurable limit names the configuration key that sets the limit.
+
+By default an event may have 8 MiB, and a transaction 32 MiB. EMAPPEND appends several events as one transaction, under
+the partition key that it names first."""
 
 import contextlib
 
@@ -43,7 +46,7 @@ def test_too_many_clients(start):
     """Client libraries compare the whole text of the refusal, so the log has the key."""
     node = start({"network.max_clients": 2})
     with contextlib.ExitStack() as stack:
-        # with their reserve, local clients get 18
+        # Clients on this machine have a reserve of 16 connections beyond the limit, so the first 18 are served.
         replies = [stack.enter_context(node.client(None)).cmd("PING") for _ in range(21)]
     assert replies[-1].text == "ERR max number of clients reached"
     wait_for("the warning", lambda: "network.max_clients" in node.log_text())

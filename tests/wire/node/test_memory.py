@@ -1,7 +1,11 @@
 """Tests that netd, the process that serves clients, bounds the memory of all clients together, and gives it back.
 
 Clients that use up that memory must not harm the others. The tests measure netd's resident size. `memory_counts` is
-false under a sanitizer, whose own memory would hide it."""
+false under a sanitizer, whose own memory would hide it.
+
+Beyond 128 MiB of unfinished input, large commands take turns, and one whose client then sends nothing for 3 s is
+dropped. A client's commands wait while its unread replies are too large. The bounds in the tests are far below what the
+clients would take without those rules."""
 
 import contextlib
 import os

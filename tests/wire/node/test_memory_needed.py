@@ -1,6 +1,9 @@
 """Tests the memory that docs/operate/production.md says a node needs, under both very large and very small events.
 
-The tests compare the peak resident size of all processes together, and of each bucket's process, with those limits."""
+The tests compare the peak resident size of all processes together, and of each bucket's process, with those limits. A
+node has 4 buckets, each with its own log and process, and events with one partition key go to one bucket. Such a
+process may need 80 MiB beside its caches, or 120 MiB with consumer groups. `memory_counts` is false under a
+sanitizer."""
 
 import os
 import threading
@@ -13,7 +16,7 @@ from support.resp import as_dict
 from support.timing import DEADLINE_S
 
 MIB = 1 << 20
-CLIENTS = 24  # more than can send at a time
+CLIENTS = 24  # with 7 MiB each, more than the 128 MiB of input that the node takes at a time
 SMALL = {"cache.capacity_bytes": 16 * MIB, "cache.index_capacity_bytes": 32 * MIB,
          "network.output_buffer_bytes": 16 * MIB, "network.request_timeout_ms": int(DEADLINE_S * 1000)}
 CACHES = 12 * MIB  # one bucket's share of the two caches

@@ -1,7 +1,9 @@
 """Tests that a node recovers by itself from temporary faults of its disk.
 
 A sealed segment needs its index before a background merge can copy it into a sorted "run". Until then, the metric
-uncovered_segments counts it. `disk.fill` makes the node's writes fail as on a full disk."""
+uncovered_segments counts it. `segments_without_ids` counts likewise for the lookup tables of event ids. `wait_merged`
+waits until the merges have ended, which may leave one segment over. `disk.fill` makes the node's writes fail as on a
+full disk."""
 
 import shutil
 from pathlib import Path
@@ -35,6 +37,7 @@ def test_merges_pass_a_segment_whose_index_could_not_be_written(start):
 
 @pytest.mark.slow
 def test_a_start_on_a_full_disk_gives_the_operator_a_new_key(start, tmp_path):
+    """The command line logs in with the key in that file, which each start replaces."""
     disk = Disk(tmp_path / "disk")
     node = start({"network.password": "secret"}, password="secret", build=disk.build, prefix=disk.prefix)
     key = Path(node.dir, "run", "operator.key")

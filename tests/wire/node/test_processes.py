@@ -62,6 +62,7 @@ def test_programs_can_be_replaced_while_they_run(start, next_port, tmp_path):
         os.replace(tmp_path / "other", tmp_path / part / f"sierradb-{part}")
     for which, part in programs.items():
         pid = node.wait_child_replaced(which, node.kill_child(which))
+        # The kernel keeps 15 characters of a program's name.
         wait_for("its name", lambda pid=pid, part=part: node_program(pid) == f"sierradb-{part}"[:15])
     wait_for("all work", lambda: node.status()["state"] == "up")
     assert node.log_text().count("event=process.ended") == len(programs)

@@ -1,7 +1,10 @@
 """Tests that a node which reloads (execs its program again on SIGUSR2) keeps its listening sockets open.
 
 Clients that connect meanwhile must wait, and be served afterwards. To act between the old and the new run, most tests
-replace the program with a script, which waits until the test releases it."""
+replace the program with a script, which waits until the test releases it.
+
+A node is a supervisor process, which owns the sockets, with netd for clients, a process for each bucket (0 here), and
+webd for the console. `wrapped_build` makes a private copy of the supervisor's program."""
 
 import os
 import signal
@@ -81,6 +84,7 @@ def listeners(pid):
     for table in ("tcp", "tcp6") if os.path.exists("/proc/net/tcp6") else ("tcp",):
         with open(f"/proc/{pid}/net/{table}", encoding="ascii") as file:
             rows = [line.split() for line in file]
+        # The columns 1, 3 and 9 are the local address, the state (0A is LISTEN) and the inode.
         ports |= {f"socket:[{row[9]}]": int(row[1].rpartition(":")[2], 16) for row in rows if row[3] == "0A"}
     links = (os.path.realpath(entry.path).rpartition("/")[2] for entry in os.scandir(f"/proc/{pid}/fd"))
     return sorted((ports[link], link) for link in links if link in ports)
@@ -134,6 +138,7 @@ def test_reloads_keep_the_same_sockets_and_leak_none(start, next_port):
         return [listeners(pid) for pid in (node.pid, node.child("netd"), node.child(0))]
 
     before, files = sockets(), len(os.listdir(f"/proc/{node.pid}/fd"))
+    # The clients' port and the sentinel's also listen on ::1, but the console's doesn't.
     assert len(before[0]) == (5 if has_ipv6() else 3)
     for _ in range(3):
         reload(node)

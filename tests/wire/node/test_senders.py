@@ -79,6 +79,7 @@ def test_how_many(start_with: Callable[[int], Node]) -> None:
         return [line for line in (thread / "status").read_text().splitlines()
                 if line.startswith(("Cap", "NoNewPrivs", "Seccomp"))]
 
+    # From 3 CPUs on, netd has one thread fewer than there are CPUs, and at most 3.
     for processors, count in (1, 0), (2, 0), (3, 2), (64, 3):
         node = start_with(processors)
         threads = senders(node)

@@ -1,5 +1,6 @@
 """Tests that a clean stop isn't delayed by clients that block, subscribe or don't read, and that a blocked reader
-resumes after a restart."""
+resumes after a restart. `node.stop` sends SIGTERM, and fails unless the node exits with 0 within two minutes, long
+before the stop timeout of these tests. EPSUB subscribes to partitions, and netd is the node's process for clients."""
 
 import select
 import threading

@@ -3,7 +3,12 @@
 It requests exactly one push `caughtup`, the "notice". That must follow all events that were stored when the
 subscription began, and later appends must not hold it up. WINDOW limits the events that may be pushed without an EACK,
 but the notice takes no place in it. KINDS are the sources of a subscription; the last four are read in the global
-order."""
+order.
+
+ESUB subscribes to streams or to a `$` key, and EPSUB to partitions. A pushed event is [message, subscription, cursor,
+event], and EACK acknowledges up to a cursor. A push `position` says where to resume: a filtered subscription sends it
+for skipped events, and one in the global order when it begins at LATEST. EPSEQ and EPOSITION return the last sequence
+of a partition and the last position of the order. `{UUID}name` is a stream with an explicit partition key."""
 
 import threading
 from collections.abc import Callable, Iterator

@@ -3,7 +3,11 @@
 AFTER resumes at a checkpoint, `POSITION@HISTORY`. DELETIONS adds the records of deletions, WHOLE never splits a
 transaction between pages, and READER shows the reader's lag under a name. Each restore begins a new history, and the
 store's "lineage" records up to which position it shares the earlier ones. A checkpoint beyond that `shared` position is
-refused with that position, and one of an unrelated store with 0."""
+refused with that position, and one of an unrelated store with 0.
+
+A position is an event's place in the global order over all buckets (the store's 4 logs), and EPOSITION returns the last
+one. `$all` reads that order, `$ce-X` the streams `X-...`, `$et-X` a type and `$tag-X` a tag. `in_each_bucket` names a
+stream in each bucket, and `commit` stores its events in one transaction."""
 
 import collections
 import json
@@ -52,6 +56,8 @@ def told(row):
 
 @pytest.mark.parametrize("count", [1, 2, 100])
 def test_deletions_come_among_the_events(client, name, count):
+    """On a category, only the deletions of its streams come. On a tag, those of all streams do. An XCFGSET that trims
+    nothing is left out."""
     gone, kept, alike = f'{{0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11}}{name}:{{"stream":', f"{name}-1", f"{name}s-1"
     commit(client, event(gone), event(gone), event(alike))
     begin = client.ok("EPOSITION")
@@ -111,6 +117,7 @@ def test_a_named_reader_is_shown(node, client, name):
     wait_for("it has caught up", lambda: shown()["lag_ms"] == 0, every=0.2)
     assert shown()["checkpoint"] == str(int(page["next"]) - 1)
     assert 'sierradb_reader_lag_seconds{reader="a%20\\"b\\""} 0.000000' in sierradb(node, "metrics").stdout
+    # A node shows 128 readers at most, so new names displace this one.
     client.pipeline([("ESCAN", f"$ce-{name}", "-", "+", "READER", number) for number in range(200)])
     wait_for("it has made room", lambda: not shown(), every=0.2)
     assert len(node.status()["readers"]) == 128
@@ -228,6 +235,7 @@ def test_a_truncated_bucket_bounds_what_is_shared(start, back_up, restore, bucke
     node.stop()
     [log] = Path(node.dir).glob(f"buckets/0000{bucket}/segments/0000000000/data.evts")
     with log.open("r+b") as file:
+        # This corrupts the bucket's third event, so its second one, at position `last`, is the last that is restored.
         file.seek(len(b"payload".join(file.read(1 << 20).split(b"payload")[:3])))
         file.write(b"damaged")
     rescued = restore(back_up(node, "--offline"), "--truncate", str(bucket))
@@ -292,6 +300,7 @@ def test_clusters_of_one_name_are_told_apart_before_any_checkpoint(tmp_path_fact
 
 @pytest.mark.slow
 def test_a_backup_of_an_older_format_names_the_bare_positions_that_stay_valid(start, back_up):
+    """Format 13 can't store a lineage, so only a position without its history can be used again."""
     node, restored = start_older(start, 13), start(wait=None)
     with node.client() as client:
         client.ok("EAPPEND", "order-17", "Placed")

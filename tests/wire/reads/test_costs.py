@@ -1,7 +1,12 @@
 """Tests that readers cost nothing for events that they don't want, miss none that they do, and use bounded memory.
 
 The tests of cost compare the node's CPU time (`cpu_us_of`) with and without the unrelated readers or events.
-"Bystanders" are readers that wait for events which never come. tests/bench/order has the measurements."""
+"Bystanders" are readers that wait for events which never come. tests/bench/order has the measurements.
+
+KINDS are the kinds of such readers, and `append` appends events that none of them wants. `$all` reads all events in the
+order of their positions, `$ce-X` the streams `X-...`, `$et-X` a type and `$tag-X` a tag. netd is the process for
+clients. A bucket (one log of the store) remembers ranges in which a filter has no match, so that a repeated poll
+needn't scan them again. `memory_counts` is false under a sanitizer."""
 
 import contextlib
 from collections.abc import Callable
@@ -100,6 +105,7 @@ def test_quiet_groups_skip_the_events_of_others(node: Node) -> None:
 
 
 def test_an_erasure_fills_a_gap_of_erased_events(start: Callable[..., Node]) -> None:
+    """An erasure changes an event's type to `$erased`, so a range that had no such event may get one."""
     node = start({"bucket.count": 1, "deletion.streams": "*"})
     with node.client() as client:
         append(client, 300)

@@ -2,7 +2,11 @@
 
 A filtered reader must be able to resume after the events that were skipped. So a scan returns `next`, and a
 subscription pushes its "position", at most once a second. Here that is the next sequence of the partition, or the next
-version of the stream. The tests write to partition 7, which lies in bucket 3."""
+version of the stream. The tests write to partition 7, which lies in bucket 3.
+
+EPSCAN reads a partition, EPSUB subscribes to partitions, and ESUB to streams. EPSEQ returns a partition's last
+sequence. A pushed event is [message, subscription, cursor, event], where the cursor counts the pushed events from 0.
+WINDOW limits those that EACK hasn't acknowledged yet. A bucket is one log of the store, with its own process."""
 
 import random
 import threading
@@ -78,7 +82,8 @@ def test_a_scan_answers_what_passes(node: Node, shop: Partition, protocol: int) 
 
 
 def test_fields_and_filters(client: Client, shop: Partition) -> None:
-    """MATCH works even if FIELDS leaves out the stream's name."""
+    """MATCH works even if FIELDS leaves out the stream's name. Every third event of `shop` is an order's, so events 0
+    and 3 pass."""
     reply = as_dict(client.ok("EPSCAN", 7, shop.begin, "+", "MATCH", "order-*", "COUNT", 2, "FIELDS", 1, "event_name"))
     assert reply["events"] == [[b"ItemAdded"], [b"Seen"]]
     assert reply["next"] == shop.begin + 4 and reply["has_more"]
@@ -273,7 +278,8 @@ FILTERS = [
 
 @pytest.mark.slow
 def test_rights_to_streams_are_enough(start: Callable[..., Node], tmp_path: Path) -> None:
-    """A user may read a partition with MATCH, if each pattern is one that the user may read."""
+    """A user may read a partition with MATCH, if each pattern is one that the user may read. Without MATCH, it needs
+    the key `$partition-7`. Each row of FILTERS ends with whether the read is permitted."""
     users = Users(start, tmp_path, USERS)
     streams = ["cart-1", "order-1", "log-1", "secret"]
     with users.client() as writer:

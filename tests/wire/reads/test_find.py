@@ -2,7 +2,10 @@
 
 Each reply is a page with a cursor, which is 0 at the start and at the end. Results come newest first. A sealed segment
 has a "names file", name.nidx, which summarises its event types, and an index of tags, tag.tidx. With those a search
-need not read the segment. docs/reference/commands.md has the contract, under "Searching"."""
+need not read the segment. docs/reference/commands.md has the contract, under "Searching".
+
+A segment is one file of a bucket's log, and is sealed when it is full. Its names file is written in the background,
+which `wait_names_files` awaits for bucket 0. `percent` in a reply is the search's progress."""
 
 import contextlib
 import glob
@@ -159,6 +162,7 @@ def test_streams_that_changed_last(shop: tuple[Node, list[Stored]]) -> None:
 
 
 def test_names_from_files_are_those_from_reading(shop: tuple[Node, list[Stored]]) -> None:
+    """Without a filter, ENAMES uses the names files. With MATCH it must read the events."""
     node, events = shop
     with node.client() as client:
         assert_counted(client, events)
@@ -311,6 +315,8 @@ def test_errors(shop: tuple[Node, list[Stored]], args: tuple, text: str) -> None
 
 @pytest.mark.slow
 def test_users_find_what_they_may_read(start: Callable[..., Node], tmp_path: Path) -> None:
+    """A search leaves out the streams that its user may not read. The right to read all partitions covers all
+    streams."""
     users = Users(start, tmp_path, "user orders on >1 %R~order-* %W~cart-* +@all\nuser writer on >1 %W~* +@all\n"
                   "user all on >1 %R~$partition-* +@read\nuser other on >1 ~* +@all -efind\n", **SMALL)
     with users.client() as client:

@@ -1,7 +1,11 @@
 """Tests that a key or filter which probably matches no event is refused, or named in a warning in the node's log.
 
 The typical mistake is a pattern or a list where only one name is taken, as in `$ce-order-*`, which reads a category of
-exactly that name. The log names at most LOGGED_MAX such arguments."""
+exactly that name. The log names at most LOGGED_MAX such arguments.
+
+`$ce-X` reads the category X (the streams `X-...` or `X:...`), `$et-X` an event type, `$tag-X` a tag, and `$all`
+everything. `{UUID}name` is a stream with an explicit partition key, which those keys don't take. The filters MATCH,
+EVENT and TAGS select by stream pattern, type and tag, and only MATCH takes wildcards."""
 
 import itertools
 import re
@@ -74,6 +78,7 @@ def test_a_condition_that_guards_nothing(start):
 
 @pytest.mark.slow
 def test_what_is_right_gets_no_warning_and_the_log_has_a_limit(start):
+    """An append gets no warning for an odd name. Each argument is logged once."""
     node = start(CONFIG)
     with node.client() as client:
         client.ok("XADD", "odd*name", "*", "event_name", "Odd*", "tags", "odd*")

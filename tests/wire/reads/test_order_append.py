@@ -3,7 +3,12 @@
 A position is close to the time in nanoseconds, and at least FLOOR. Of each 4096 numbers, a bucket owns one consecutive
 "lane". A new store has positions from its first event. An upgraded one (`start_old`, `start_as_upgraded`) turns them on
 when a client asks for one, which raises its data format to ORDER_FORMAT. Its older events get positions computed from
-their sequence and partition. `shop(n)` gives n (stream, event type) pairs across all buckets."""
+their sequence and partition. `shop(n)` gives n (stream, event type) pairs across all buckets.
+
+A bucket is one log of the store (4 by default), and holds the partitions whose number modulo 4 is its own. Each bucket
+has a process, and netd is the process for clients. EMAPPEND appends several events in one transaction, and EPOSITION
+returns the order's last position. `append` returns the stored events with their positions. PER_MS is the number of
+positions in a millisecond."""
 
 import json
 import signal
@@ -52,6 +57,7 @@ def transaction(client: Client, stream: str, count: int) -> list[int]:
 
 @pytest.mark.parametrize("hello", [2, 3])
 def test_a_reply_ends_with_the_position_that_reads_show(node: Node, name: str, hello: int) -> None:
+    """The position follows the clock, and not the event's TIMESTAMP."""
     with node.client(hello) as client:
         before = time.time_ns()
         reply = client.ok("EAPPEND", name, "Placed", "TIMESTAMP", 5)
@@ -138,6 +144,7 @@ def test_positions_and_duplicates_outlive_restarts(start: Start) -> None:
 
 @pytest.mark.slow
 def test_a_new_netd_does_not_wait_for_a_silent_bucket_for_ever(start: Start) -> None:
+    """The test pauses a bucket other than that of the stream, and then restarts netd."""
     node = start()
     with node.client() as client:
         earlier = client.ok("EAPPEND", "order-1", "Placed")
@@ -218,6 +225,7 @@ def test_a_new_cluster_that_lacks_a_bucket_takes_appends(cluster: Cluster) -> No
 
 @pytest.mark.slow
 def test_an_empty_disk_in_an_upgraded_cluster_raises_nothing(cluster: Cluster) -> None:
+    """A node with a new directory must not turn positions on, as it would in a new cluster."""
     start_as_upgraded(cluster.nodes, cluster.wait_ok)
     emptied = cluster.nodes[2]
     emptied.kill()

@@ -5,7 +5,12 @@ the order of their positions, without a gap, even if it is slow or a bucket is d
 
 `append` returns the events as `Stored` tuples, which sort by position, and the readers' replies are converted to the
 same. `shop(n)` gives n events of the categories order, cart and orders across all buckets, of which every fourth is
-Paid. `of_key` selects those of a key."""
+Paid. `of_key` selects those of a key.
+
+`pushed` returns a subscription's next events, and `read_all` and `scan_all` read a whole key by XRANGE and ESCAN.
+WINDOW limits the pushed events that EACK hasn't acknowledged, and EACK names a cursor, which counts them from 0. A push
+`position` says where to resume. EPOSITION returns the order's last position, and also serves as a round trip before a
+test asserts that nothing was pushed."""
 
 import json
 import os
@@ -50,6 +55,7 @@ def follow(client: Client, count: int) -> list[Stored]:
 @pytest.mark.slow
 @pytest.mark.parametrize("buckets", [1, 4, 64])
 def test_no_order_comes_before_its_customer(start: Start, buckets: int) -> None:
+    """Each writer awaits the reply for a customer before it appends the order, usually to another bucket (log)."""
     node, writers, each = start({"bucket.count": buckets, "partition.count": 64}), 4, 100
     count = 2 * writers * each
 
@@ -88,6 +94,7 @@ def test_a_subscription_goes_from_stored_to_live_events(client: Client, reader: 
 
 
 def test_where_a_subscription_begins(node: Node, client: Client) -> None:
+    """The two subscriptions that begin at the end are first told their position."""
     last = append(client, shop(8))[-1]
     after = last.position + 1
     forms = (), ("FROM", "LATEST"), ("from", after), ("FROM", id_of(after)), ("FROM", "MAP", f"$all={after}")
@@ -103,6 +110,7 @@ def test_where_a_subscription_begins(node: Node, client: Client) -> None:
 
 
 def test_a_checkpoint_in_the_future_is_waited_for(client: Client, reader: Client) -> None:
+    """Positions are about nanoseconds, so the subscription begins 30 ms ahead."""
     first = append(client, shop(1))[0].position + 30_000_000
     subscribe(reader, "$all", "FROM", first)
     while (stored := append(client, shop(1)))[0].position < first:
@@ -161,6 +169,7 @@ def test_mistakes_in_esub(reader: Client) -> None:
         ("$all", "WINDOW", 0),
         ("$all", "EVENT", 2, "Paid"),
         ("$all", "FROM", "MAP"),
+        # an id as a consumer group has it, which is no position
         ("$all", "FROM", "20-1"),
     ]:
         assert isinstance(reader.cmd("ESUB", *words), Error), words
@@ -227,6 +236,8 @@ def test_slow_subscribers_miss_nothing_and_hold_nobody_back(start: Start) -> Non
 
 @pytest.mark.slow
 def test_readers_wait_for_a_bucket_and_go_on(start: Start) -> None:
+    """While one of the 4 buckets is paused, no event of another is pushed, because the paused one might still store an
+    earlier position. The paused process is then continued, or killed and restarted by the node."""
     node = start()
     with node.client() as client, node.client() as live, node.client() as blocking, ThreadPoolExecutor(1) as pool:
         subscribe(live, "$all", "FROM", 0)
@@ -244,6 +255,7 @@ def test_readers_wait_for_a_bucket_and_go_on(start: Start) -> None:
 
 @pytest.mark.slow
 def test_deletions_are_pushed_in_order(start: Start) -> None:
+    """A deletion is recorded as an event of the stream `$deletions`, which isn't in the category."""
     node = start({"deletion.streams": "*"})
     with node.client() as client, node.client() as everything, node.client() as orders:
         subscribe(everything, "$all")

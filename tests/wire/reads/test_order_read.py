@@ -6,7 +6,11 @@ PER_MS plus a counter, at least FLOOR, and Redis's commands write it as the id `
 
 `append` returns the events as `Stored` tuples, which sort by position, and the replies are converted to the same.
 `shop(n)` gives n events of the categories order, cart and orders across all buckets. `of_key` selects those of a
-key."""
+key.
+
+`read_all` and `scan_all` read a whole key by XRANGE and by pages of ESCAN. `error_of` asserts that a command fails, and
+returns the error's text. EPOSITION returns the order's last position, or FLOOR - 1 if no event has a stored one. A
+bucket is one log of the store (4 by default), with its own process. netd is the process for clients."""
 
 import os
 import signal
@@ -180,6 +184,7 @@ def test_other_reads_tell_positions_on_request(reader: Client, stored: list[Stor
 
 @pytest.mark.parametrize("key", KEYS)
 def test_mistakes(reader: Client, stored: list[Stored], key: str) -> None:
+    """Consumer groups of these keys have ids of the form PARTITION-NUMBER, which a read must not take for times."""
     for group_id in "1-0", "65535-7", "(20-1":
         assert "group" in error_of(reader, "XRANGE", key, group_id, "+")
         assert "group" in error_of(reader, "XREVRANGE", key, group_id, "-")
@@ -296,6 +301,7 @@ def test_replies_above_the_limit_and_clients_that_leave(start: Start) -> None:
 
 @pytest.mark.slow
 def test_old_events_come_first_and_keep_their_positions(start: Start) -> None:
+    """The first read in the global order turns positions on, which raises the data format."""
     node = start_old(start)
     data_format = node.data_format()
     with node.client() as client:
@@ -326,6 +332,8 @@ def test_old_events_come_first_and_keep_their_positions(start: Start) -> None:
 
 @pytest.mark.slow
 def test_deleted_events_keep_their_positions(start: Start) -> None:
+    """An erased event stays in its place with the type `$erased`. Each deletion adds a record of the type Erased or
+    Deleted to `$all`, which a plain read by type doesn't show."""
     node = start({"deletion.streams": "*", "deletion.within_ms": 2000})
     with node.client() as client:
         stored = append(client, [("order-1", "Paid")] * 4 + [("order-2", "Paid")] * 2, "the secret")
@@ -353,6 +361,8 @@ def test_deleted_events_keep_their_positions(start: Start) -> None:
 
 @pytest.mark.slow
 def test_permissions_count_for_the_key(start: Start, tmp_path: Path) -> None:
+    """Only `*` and patterns that begin with `$` grant such a key. So `*l`, `*r` and `*d` don't, although they match the
+    ends of KEYS."""
     rules = {"all": "%R~$all", "orders": "%R~$ce-order", "types": "%R~$et-*", "streams": "~order-* ~*l ~*r ~*d"}
     text = "".join(f"user {user} on >p {keys} +@all -@admin\n" for user, keys in rules.items())
     users = Users(start, tmp_path, text + "user writer on >p ~* +@write +@connection\n", **{"deletion.streams": "*"})

@@ -2,7 +2,12 @@
 
 A position is about the time of its append in nanoseconds. A cluster takes that time from a majority of its clocks, and
 several tests leave a node without such a majority. A "bound" is a bucket's logged promise to store no event up to a
-position, which lies 250 ms ("near") or 1 s ("far") ahead. A new leader must start above it."""
+position, which lies 250 ms ("near") or 1 s ("far") ahead. A new leader must start above it.
+
+PER_MS is the number of positions in a millisecond. A bucket is one replicated log of the store, and netd a node's
+process for clients. The archive is the continuous backup. A cluster that has one and has lost all its disks waits for
+`archive restore` instead of starting empty. An append with `delay` is a schedule, which appends a second event when it
+is due."""
 
 import shutil
 import time
@@ -136,6 +141,8 @@ def test_a_new_netd_has_the_time_while_most_nodes_are_down(make: Make) -> None:
 
 
 def test_an_effect_follows_its_cause_after_a_quiet_leader_restarts(make: Make) -> None:
+    """Reads make the idle bucket 0 promise far ahead. After its leader is killed, an append must still get a position
+    less than 250 ms ahead of the clock."""
     cluster = make("")
     quiet, other = (ids.stream_in_partition("order", partition) for partition in (0, 1))
     with cluster.nodes[0].client() as here, cluster.nodes[1].client() as there:
@@ -154,6 +161,7 @@ def test_an_effect_follows_its_cause_after_a_quiet_leader_restarts(make: Make) -
 
 
 def test_a_trim_by_age_has_the_position_of_its_time(start: Start) -> None:
+    """MAXAGE is in seconds, so the trim's record, the last event of `$all`, comes about a second after the appends."""
     with start({"deletion.streams": "*"}).client() as client:
         position(client, "log-1")
         stored = position(client, "log-1")

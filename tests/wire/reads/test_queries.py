@@ -2,7 +2,10 @@
 
 EQUERY searches the events of one partition key. Its query is a list of "items" joined by OR, and an event matches an
 item if it has one of its types and all of its tags. A page's `position` tells how far in the global order the search
-has come. The tests identify events by their positions. docs/guides/tags.md has the contract."""
+has come. The tests identify events by their positions. docs/guides/tags.md has the contract. A hash tag in braces in a
+stream's name selects its partition key. A forward search that reaches the end returns the position of the partition's
+newest event, `school.end`. `ordered.read_all`, `scan_all` and `pushed` get a key's events by XRANGE, ESCAN and a
+subscription. `Group` is a consumer group."""
 
 import itertools
 import random
@@ -455,7 +458,7 @@ def test_groups_and_subscriptions_outlive_their_buckets(start: Callable[..., Nod
             delivered += group.drain()
             node.wait_child_replaced(bucket, node.kill_child(bucket))
             assert positions(ordered.pushed(reader, len(tagged))) == positions(tagged)
-        assert len(delivered) == len(set(delivered)) == 4000 and group.drain() == []
+        assert len(delivered) == len(set(delivered)) == 4000 and group.drain() == []  # 4 rounds of 1000 tagged
 
 
 # --- Deletion ---
@@ -508,6 +511,7 @@ PERMISSIONS: list[tuple[str, Sequence[object], bool]] = [
 
 @pytest.mark.slow
 def test_permissions(start: Callable[..., Node], tmp_path: Path) -> None:
+    """EQUERY needs the right to read the key's whole partition, or MATCH patterns that are the user's own."""
     users = Users(start, tmp_path, USERS)
     with users.client() as writer:
         stored = append(writer, [("order{acme}", "Paid", "customer:42"), ("acme", "Paid", "customer:42")])

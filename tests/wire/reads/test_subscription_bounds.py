@@ -1,7 +1,10 @@
 """Tests the limits of subscriptions: a start beyond a partition's end, many filters at once, and their total memory.
 
 In EPSUB, `FROM MAP PARTITION=SEQUENCE` is a subscriber's checkpoint, so one beyond the end is an error. Any other start
-beyond the end just waits. Subscriptions and blocked reads share 256 MiB, and LARGE_FILTER has 50 KB of text."""
+beyond the end just waits. Subscriptions and blocked reads share 256 MiB, and LARGE_FILTER has 50 KB of text.
+
+EPSUB subscribes to partitions, and EPSCAN reads one. A sequence numbers a partition's events from 0, and FROM names the
+first one that is wanted. MATCH and EVENT filter by stream pattern and event type."""
 
 from contextlib import ExitStack
 
@@ -27,6 +30,7 @@ def next_message(client):
 
 
 def test_a_checkpoint_beyond_the_end_is_refused(client, name):
+    """A checkpoint for a partition that isn't subscribed to, here 4, is ignored."""
     last = append(client, name, 3)
     for words in (), ("MATCH", "x*"), ("DEFAULT", 0):
         reply = client.cmd("EPSUB", "2-4", "FROM", "MAP", "2=0", f"3={last + 2}", *words)

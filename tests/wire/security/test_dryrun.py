@@ -1,7 +1,11 @@
 """Tests that the reference, ACL DRYRUN and the server agree on the permissions that each command needs.
 
 Every form of every command is tried as each of USERS, and as a user who has only that command. A further user per
-command gets exactly the rules that docs/reference/commands.md lists for it, and must be allowed to run it."""
+command gets exactly the rules that docs/reference/commands.md lists for it, and must be allowed to run it.
+
+`Users` starts a node with a users file in Redis's ACL syntax. Its `client()` logs in as the given user, or as
+`default`, who may do everything. `is_refused` recognises the error NOPERM. Only the streams `own-*` may be deleted, by
+the node's settings."""
 
 import re
 from pathlib import Path
@@ -108,6 +112,8 @@ def test_what_the_reference_says_to_filter_runs_for_a_user_with_some_streams(our
 
 
 def test_a_guard_shows_a_version_without_the_permission_to_watch(ours):
+    """A "guard" is a condition of ECOMMIT, here EXPECT. Its error tells the stream's version, as the reference
+    warns."""
     assert "show a version without `WATCH`" in permission_of("ECOMMIT")
     with ours.client() as admin, ours.client("only-ECOMMIT") as client:
         admin.ok("XADD", "guarded", "*", "a", "b")

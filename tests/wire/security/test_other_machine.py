@@ -1,6 +1,7 @@
 """Tests that `network.tls_only` refuses plain connections from another machine, and still serves TLS.
 
-The node runs in a network namespace of its own, so the test's client is really remote to it."""
+The node runs in a network namespace of its own, so the test's client is really remote to it. WANTS_TLS is the error
+with which the node answers such a client's commands."""
 
 import sys
 from collections.abc import Callable, Iterator

@@ -2,7 +2,12 @@
 
 All tests share one node. Its user `shop` may read and write `own*`, only read `read*`, `$partition-1` and `$ce-own`,
 and only write `write*`. `ours.change` replaces the users file, and waits until the node has read it. `Elsewhere` is a
-client that connects from an address other than loopback."""
+client that connects from an address other than loopback.
+
+`$partition-N` is the key for reading a partition, as EPSCAN, EPSUB, EPSEQ and EQUERY do. Without it, such a read needs
+MATCH patterns that are literally among those that the user may read. `$ce-own` reads the streams `own-...`, and `$all`
+all events. `{K}name` is a stream with an explicit partition key, and only its name is checked. `is_refused` recognises
+an error by its code, NOPERM by default. `clocks.advance` moves the node's clocks by some seconds."""
 
 import re
 
@@ -85,6 +90,7 @@ def test_wrong_arguments_permit_nothing_and_get_their_usual_error(ours):
 
 
 def test_a_change_ends_only_the_connections_that_lose_something(ours):
+    """The log's count of 5 users includes `default`."""
     ours.change(SHOP + "user gains on nopass ~a +@all\nuser loses on nopass ~* +@all\nuser went on nopass +ping\n")
     with ours.client("gains") as gains, ours.client("loses") as blocked, ours.client("loses") as subscriber, \
             ours.client("went") as idle, ours.client("shop", "pw") as same:
@@ -102,6 +108,7 @@ def test_a_change_ends_only_the_connections_that_lose_something(ours):
 
 
 def test_a_hundred_changed_users_are_named_and_the_rest_is_counted(ours):
+    """The second file adds 101 users to the 100 of the first."""
     ours.change(SHOP + "# Only the shop.")
     for count, further in (100, []), (201, ["1"]):
         before = len(ours.node.log_text())

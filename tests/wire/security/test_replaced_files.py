@@ -1,7 +1,10 @@
 """Tests that a node reloads its certificate and users file however they are replaced, and in any form that tools write.
 
 Both the client port and the web console must serve the new certificate, with its chain in order and only with forward
-secrecy. The last test covers resolver files in /etc that are links to elsewhere, which the sandbox must allow."""
+secrecy. The last test covers resolver files in /etc that are links to elsewhere, which the sandbox must allow.
+
+The node's processes are sandboxed, so their parent, the supervisor (`node.pid`), opens these files for them. Each `put`
+function installs a new certificate and users file in its own way, and returns the certificate's text."""
 
 import os
 import shutil
@@ -93,6 +96,8 @@ def test_a_replaced_directory_is_read(put, start, next_port, tmp_path):
 
 @pytest.mark.slow
 def test_files_are_read_when_a_stopped_supervisor_goes_on(start, next_port, tmp_path):
+    """While the supervisor is paused, three reloads fail: the users, and the certificate for the client port and for
+    the console."""
     top, console = tmp_path / "secrets", next_port()
     by_rename(top, "leaver")
     node = start(config_of(top, console))

@@ -3,7 +3,11 @@
 The library support/acts.c is preloaded into each process. On SIGUSR1 it tries a list of "acts", such as opening a
 bucket's files or a TCP socket, and logs which succeeded. Only those in `acts.ALLOWED` may. `acts.LANDLOCKS` are the
 acts that only Landlock denies, not seccomp. netd serves clients, webd the console, and archived the continuous
-backup."""
+backup.
+
+`try_all` signals netd, webd and the process of bucket 0, and returns the successful acts by program. ALLOWED gives netd
+TCP and netlink sockets, webd TCP, and a bucket's process (bucketd) only the files of its own bucket.
+`old_kernel.PREFIX` starts a node as on a kernel without Landlock."""
 
 import glob
 import hashlib

@@ -2,7 +2,11 @@
 
 One preloaded library makes the kernel appear to have an older version. Another makes each process try a list of "acts"
 on request, such as opening a file or sending a signal. `try_all` returns those that succeeded, and only `acts.ALLOWED`
-may. Before version 6, Landlock can't deny signals. With version 1, the buckets' processes run without it."""
+may. Before version 6, Landlock can't deny signals. With version 1, the buckets' processes run without it.
+
+ALLOWED gives netd (the process for clients) TCP and netlink sockets, webd (the console) TCP, and bucketd only the files
+of its own bucket, one log of the store. `acts.LANDLOCKS` are the acts that seccomp doesn't deny. The node's "work" is
+an erasure, for which bucketd replaces a file of its log."""
 
 import ctypes
 import os

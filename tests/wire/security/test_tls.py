@@ -3,7 +3,11 @@
 `Secure` is a TLS client, logged in if the node has a password. A client from `second_address()` counts as another
 machine's, and gets the error WANTS_TLS without TLS. A "stranger" is a connection that hasn't logged in, and may send
 only little. "Half a pair" is the state during a renewal in which the key is new, but the certificate is still the old
-one."""
+one.
+
+A `Certificate` is self-signed and valid for 825 days. Its `make(cert, key, days)` writes a new pair to those paths.
+netd is the node's process for clients, and webd that of the web console. `waits` collects another client's latencies,
+and `goal` checks a time in seconds against a limit, as strictly as the kind of test run demands."""
 
 import contextlib
 import http.client

@@ -2,7 +2,12 @@
 
 The tests compare permissions and errors with a real Redis, and try every command for a leak of another user's streams.
 `users(text)` starts a node with that file, and with PASSWORD as network.password for the user `default`. Its `write`
-replaces the file, and `change` also waits until the node has read it."""
+replaces the file, and `change` also waits until the node has read it.
+
+`Users.client` logs in, as `default` unless a user is given. `digest` writes a password as its SHA-256 rule, and
+`is_refused` recognises an error by its code, NOPERM by default. `goal` checks a time in seconds against a limit. The
+commands that begin with E are SierraDB's own. Keys that begin with `$` read across streams: a partition, its deletions,
+all events, a category, a type or a tag. `{UUID}name` is a stream with an explicit partition key."""
 
 import random
 import re
@@ -329,6 +334,7 @@ def test_a_wrong_line_changes_nothing(users: Callable[..., Users]) -> None:
 
 @pytest.mark.slow
 def test_with_a_wrong_file_at_the_start_only_the_operator_gets_in(start: Callable[..., Node], tmp_path: Path) -> None:
+    """The operator is the user as which the command line logs in, with a key from the data directory."""
     path = tmp_path / "users.acl"
     path.write_text("user reader on nopas\n")
     path.chmod(0o600)

@@ -1,7 +1,10 @@
 """Tests that each browser session of the web console has the permissions of its user, and no others.
 
 The console's process, webd, runs a browser's commands as a client of netd, the node's server process. A request from
-`second_address()` counts as another machine's."""
+`second_address()` counts as another machine's.
+
+`log_in` returns a browser session, whose `run` sends a command. `/api/watch` is the node's status as the page polls it.
+It needs the permission for ECLUSTER, and otherwise only names what is missing."""
 
 import json
 from collections.abc import Callable

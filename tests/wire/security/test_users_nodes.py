@@ -1,4 +1,7 @@
-"""Tests that the nodes of a cluster compare their users files, and that the status names a node whose users differ."""
+"""Tests that the nodes of a cluster compare their users files, and that the status names a node whose users differ.
+
+The problem names the node that differs from the majority, and one node of that majority. `cluster.report(i)` is the
+cluster's status as node i sees it."""
 
 from collections.abc import Callable
 from pathlib import Path

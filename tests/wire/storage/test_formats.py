@@ -1,7 +1,8 @@
 """Tests that the first stream name over 64 bytes raises the data format from 1 to 2, because 0.1.0 can't read it.
 
 The format is recorded in the data directory, and keeps an older version from opening it. A cluster raises it only when
-all nodes are known to support it. `start_old` and `start_as_upgraded` start stores of format 1."""
+all nodes are known to support it. `start_old` and `start_as_upgraded` start stores of format 1. netd is a node's
+process for clients, which also talks to the other nodes. The id `N-1` is that of a stream's event with version N."""
 
 import os
 from collections.abc import Callable

@@ -1,7 +1,10 @@
 """Tests the "names file" name.nidx, which indexes a sealed segment by event type.
 
 The file is derived from the segment. If it is lost, truncated or corrupt, a filtered scan must still be right, and the
-node must rebuild the file. `sierradb verify` reports the two corrupt files, but not the missing one."""
+node must rebuild the file. `sierradb verify` reports the two corrupt files, but not the missing one.
+
+A segment is one file of the log, and is sealed when it is full. `wait_names_files` waits until each sealed one has its
+names file. EPSCAN reads the partition of a key, here only the events of the type Rare."""
 
 import os
 from collections.abc import Callable

@@ -1,7 +1,11 @@
 """Tests the shared-memory read cache: which reads it serves, that they are right, and how much memory it takes.
 
 Each bucket's process writes recent events of streams into the cache, and netd, the process for clients, replies from it
-without asking the bucket. A "load" is an XRANGE of a whole stream. In the tests' names, "it" is the cache."""
+without asking the bucket. A "load" is an XRANGE of a whole stream. In the tests' names, "it" is the cache.
+
+A stream enters the cache with its first event, or when a read that missed reaches its end. The cache serves at most 128
+events of a stream. It gets cache.capacity_bytes less the share for blocks of the log, which is half, but at most 128
+MiB. `node.total` sums a metric over the buckets, the store's 4 logs."""
 
 import contextlib
 import random
@@ -58,6 +62,7 @@ def test_after_a_restart_only_the_first_load_misses(start, events, kept):
 
 @pytest.mark.slow
 def test_a_stream_returns_after_a_deletion(start):
+    """XTRIM removes a stream from the cache, so the next load misses and brings it back."""
     node = start({"deletion.streams": "*"})
     with node.client() as client:
         fill(client, range(10))
@@ -71,6 +76,7 @@ def test_a_stream_returns_after_a_deletion(start):
 
 @pytest.mark.slow
 def test_loads_of_a_long_stream_dont_fill_it(start):
+    """The bound allows about 128 events of 250 bytes."""
     node = start()
     with node.client() as client:
         fill(client, range(1000), streams=["long"])
@@ -183,6 +189,7 @@ def test_info_counts_it_until_its_bucket_is_killed(start):
 @pytest.mark.slow
 @pytest.mark.without_sanitizers  # a sanitizer's own memory hides the node's
 def test_by_default_it_gives_way_to_other_programs(start):
+    """The defaults follow from the memory limit of 4 GiB. Of the 544 MiB, the read cache gets 416."""
     with contextlib.ExitStack() as stack:
         try:
             group = stack.enter_context(memory_group(4096 * MIB))

@@ -5,7 +5,12 @@ combine runs as in an LSM tree. `runs.content` selects whether they hold the eve
 addresses, or nothing. Segments that no run has yet are "uncovered".
 
 RUNS_CONFIG gives one bucket with small segments. Each payload has a numbered "mark": `on_disk` finds those in files,
-`shown` in replies, and `marks.kept()` has the ones that weren't erased."""
+`shown` in replies, and `marks.kept()` has the ones that weren't erased.
+
+A bucket is one log of the store, and a segment one file of it. An erasure removes an event's content, and compaction
+then rewrites the files that had it. `wait_gone` waits until the node reports that as done, and `wait_merged` until it
+has runs and no merge is left. `node.total` sums a metric. `start_older(start, 9, ...)` starts a store of data format 9,
+and a new store has NEW_FORMAT."""
 
 import json
 import os
@@ -75,6 +80,7 @@ def test_a_new_store_copies_its_events_and_erases_them_there_too(start):
 
 @pytest.mark.slow
 def test_the_key_chooses_what_runs_hold(start):
+    """The default `auto` never raises the data format, so in this older store it keeps the runs of addresses."""
     # The first compaction after a start seals a segment, and so causes a merge.
     node = start_older(start, 9, RUNS_CONFIG | {"runs.content": "addresses", "deletion.within_ms": 86_400_000})
     marks = filled(node)

@@ -5,7 +5,12 @@ an older index has wrong offsets, and an older sorted run or lookup table has er
 files. A "summary" tells which ids, streams and tags a range of segments has. "Terms" are hashes of tags.
 
 Most tests put old files into `victim`, a copy of the node after an erasure. Each payload has a numbered "mark", which
-`on_disk` finds in files, and `marks.kept()` has those that weren't erased."""
+`on_disk` finds in files, and `marks.kept()` has those that weren't erased.
+
+A segment is one file of the log, data.evts, and its indexes lie beside it. `groups` is a snapshot of the consumer
+groups, `erased` records how far compaction has come, and `newest` has the number of the newest segment. `wait_gone`
+waits until the node reports all erasures as done on disk, and `wait_merged` until the sorted runs are complete.
+`node.verify()` checks a stopped node's files, and returns (is clean, report)."""
 
 import json
 import re

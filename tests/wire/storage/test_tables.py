@@ -2,7 +2,11 @@
 
 A table, ids-FIRST-END.table, maps the hashes of ids to addresses for a range of sealed segments. Neighbours are merged
 as in an LSM tree. The tables serve to recognise a repeated append, so the tests check them by storing all events again.
-`Marks` appends numbered events with idempotency keys."""
+`Marks` appends numbered events with idempotency keys.
+
+A segment is one file of the log, and is sealed when it is full. `marks.erase` removes events' content but keeps their
+ids, and `wait_gone` waits until compaction has rewritten the segments. `node.total` sums a metric, and `node.verify()`
+checks a stopped node's files and returns (is clean, report)."""
 
 import json
 import shutil
@@ -74,6 +78,7 @@ def test_dump_lists_an_entry_for_each_event(start):
 
 @pytest.mark.parametrize("place", [40, 5000, -1, None])
 def test_a_corrupt_table_is_reported_and_rebuilt(start, place):
+    """`place` is the offset of a flipped bit. With None, the file is cut in half."""
     node = start(SMALL)
     marks = filled(node)
     node.stop()

@@ -2,7 +2,11 @@
 
 A sealed segment with tags has a file tag.tidx, which maps "terms", hashes of tags and event types, to events. A
 "summary" (*.sum) tells which terms a range of 32 segments has. The last test compares EQUERY and the condition EUNLESS
-with a brute-force search, while those files are removed or corrupted."""
+with a brute-force search, while those files are removed or corrupted.
+
+An event with tags has two terms for each tag, one with its partition key and one without, and one term for its type. A
+segment is one file of a bucket's log. EQUERY returns the events of a partition key that match any `Item`: one of its
+types, and all of its tags. EUNLESS makes a transaction fail if such an event lies after the given position."""
 
 import glob
 import json
@@ -57,6 +61,7 @@ def check_clean(node: Node) -> None:
 
 
 def test_only_segments_with_tags_have_the_file(start: Callable[..., Node]) -> None:
+    """The terms of the two types and the two of shop:2 have one event each, and the two of customer:1 have both."""
     node = start(SMALL)
     with node.client() as client:
         client.ok("EAPPEND", "order", "Placed", "TAGS", "customer:1,shop:2")
@@ -81,6 +86,7 @@ def test_only_segments_with_tags_have_the_file(start: Callable[..., Node]) -> No
 
 
 def test_the_terms_of_erased_events_leave(start: Callable[..., Node]) -> None:
+    """Each of the two tags has two terms, and the shared type has one."""
     node = start({**SMALL, "deletion.streams": "person-*", "deletion.within_ms": 200})
     with node.client() as client:
         # One pipeline, because the compaction that follows a start may begin a new segment between two writes.
@@ -111,7 +117,8 @@ def test_the_terms_of_erased_events_leave(start: Callable[..., Node]) -> None:
 def test_new_tags_on_each_event_stay_within_a_buckets_memory(
     start: Callable[..., Node], memory_counts: bool, events_per_transaction: int
 ) -> None:
-    """The test appends until there is a summary, because its filter of terms is built in memory too."""
+    """The test appends until there is a summary, because its filter of terms is built in memory too. A segment is
+    sealed when its index reaches 12 MiB, which takes about 240 events with 1000 new tags each."""
     node = start({"bucket.count": 1, "cache.capacity_bytes": MIB, "cache.index_capacity_bytes": MIB})
     endings = [b":%d" % i for i in range(1000)]
     number = 0

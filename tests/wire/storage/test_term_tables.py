@@ -1,7 +1,10 @@
 """Tests each way to read a rare tag once a lookup table of terms covers its events.
 
 Such a table maps the hashes of tags ("terms") to the addresses of their events, across several sealed segments. The
-node also has a table of event ids, so the metric `tables` reaches 2 when both are in use."""
+node also has a table of event ids, so the metric `tables` reaches 2 when both are in use.
+
+The key `$tag-rare` reads the events with that tag, and EFIND searches newest first. RARE has those events' numbers,
+which are also their versions in the stream. `Group(...).ids()` reads them as a consumer group."""
 
 from pathlib import Path
 

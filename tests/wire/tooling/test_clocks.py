@@ -1,7 +1,11 @@
 """Tests support/clocks.py, by which other tests move a node's wall clock and monotonic clock independently.
 
 A jump of the wall clock fires a scheduled event, but ends no BLOCK timeout. A step of the monotonic clock ends that
-timeout. The offsets survive a restart of the node."""
+timeout. The offsets survive a restart of the node.
+
+`jump` moves only the wall clock, in seconds, and `set` here only the monotonic one. BLOCK and `delay` are in
+milliseconds, so the read waits one day and the schedule two. An append with `delay` stores the schedule, and a second
+event when it is due."""
 
 import pytest
 from support.clocks import Clocks

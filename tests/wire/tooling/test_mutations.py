@@ -1,7 +1,10 @@
 """Tests the mutation tester tests/mutations/run: which code it mutates, and which mutations it counts as caught.
 
 A `Trial` runs a test with all uncaught ("alive") mutations switched on, and bisects them if the test fails. A mutation
-is caught only if the test fails with it alone, and passes without any."""
+is caught only if the test fails with it alone, and passes without any.
+
+A `Result` has a test's failure, which is empty if it passed, and the mutations whose code it reached. `broken` lists
+the tests that fail without any mutation."""
 
 import random
 
@@ -26,6 +29,8 @@ static bool is_late(const struct job *job, int now)
 
 
 def test_only_code_that_decides_is_mutated():
+    """Comments, strings, assertions, log calls, counters and the head of this `for` loop are left alone. An empty
+    replacement deletes the statement."""
     assert [(each.line, each.old, each.new) for each in mutations_of("a.c", SOURCE)] == [
         (5, "job->start + 1", "job->start"), (8, 'job_touch(job, "x < y")', ""), (9, "!job->runs", "job->runs"),
         (9, "!job->runs", "false"), (10, "false", "true"), (12, "now >= end", "now > end")]

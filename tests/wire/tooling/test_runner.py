@@ -3,7 +3,10 @@
 A `Step` is a command that prints PASSED and FAILED lines, and `Lanes` schedules steps by their dependencies and CPU
 `Load`. A step whose only failures are timeouts is rerun once. A successful rerun passes the short run, but still fails
 --full and --goals. A "goal" is a time limit in a test: the short run ignores it, --full allows five times as much, and
---goals enforces it. A "job" is the share of the full run that one CI job runs."""
+--goals enforces it. A "job" is the share of the full run that one CI job runs.
+
+A step of the kind CHECK, such as a build, can fail the run but isn't counted as a test. If a step has a `selection`,
+its failed tests can be rerun singly, and otherwise the whole step is. `minutes` is its time limit."""
 
 import os
 import re
@@ -146,6 +149,9 @@ print("PASSED its cleanup")"""
     (1, [Load.PROCESSES], {Load.WAITING, Load.BACKGROUND}),
     (8, [Load.WORKERS, Load.BACKGROUND], set(Load) - {Load.PARALLEL, Load.ALONE})])
 def test_no_more_runs_than_the_cpus_carry(cpus, running, fitting):
+    """WAITING counts as half a CPU, PROCESSES as one, WORKERS as two, and PARALLEL as all. A step fits if the sum stays
+    within the CPUs plus a half. BACKGROUND steps take the free CPUs, and one may run even if none is free. Nothing runs
+    beside ALONE."""
     lanes = Lanes([Step("", Kind.CHECK, "", load=load, state="running") for load in running], cpus)
     assert {load for load in Load if lanes.has_room(Step("", Kind.CHECK, "", load=load))} == fitting
 
