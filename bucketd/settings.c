@@ -18,7 +18,7 @@
 void settings_of_bucket(const struct config *c, const struct child_args *args, uint64_t open_files,
                         struct bucket_config *ret_config)
 {
-    const uint64_t sharers = max_u64(args->sharers, 1); /* of the node's caches */
+    const uint64_t sharers = max_u64(args->sharers, 1); /* the buckets that share the node */
     const uint64_t own_files = BUCKETD_OWN_FILES(c->threads.write);
     const uint64_t files = max_u64(open_files, own_files + BUCKETD_READ_FILES_MIN(c->threads.read));
     *ret_config = (struct bucket_config){
@@ -49,7 +49,9 @@ void settings_of_bucket(const struct config *c, const struct child_args *args, u
         .read_files = files - own_files,
         .read_jobs = c->threads.read + 1,
         .boot = args->boot,
-        .term_min = args->boot / 1000000, /* of the clock, in seconds */
+        /* A new Raft term exceeds all before this start, even if old copies of the disks were put
+         * back. */
+        .term_min = args->boot / 1000000, /* `boot` follows the clock, in microseconds. */
         .age = args->age_ms,
         .tick_ns = c->replication.tick_ms * NS_PER_MS,
         .election_timeout_ns = c->replication.election_timeout_ms * NS_PER_MS,

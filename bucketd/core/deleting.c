@@ -3,9 +3,9 @@
  *
  * A start reads how far compaction has come, removes a half-written segment, and loads the
  * deletions that still wait. Each turn (event-loop iteration) then retries a failed load, applies
- * the retention policies, and advances compaction, which is told if the log awaits a repair. All of
- * this is skipped until `deletions.possible` is set: by the data format, or by finding compaction's
- * progress file. */
+ * the retention policies (`rules`), and advances compaction, which is told if the log awaits a
+ * repair. All of this is skipped until `deletions.possible` is set: by the data format, or by
+ * finding compaction's progress file. */
 #include "bucketd/core/bucket_internal.h"
 
 #define WITHIN_NS_DEFAULT   (RETENTION_DAY_MS * NS_PER_MS)
@@ -82,6 +82,8 @@ uint64_t deleting_turn(struct bucket *bucket, uint64_t now)
     const uint64_t next =
         min_u64(expiry_turn(&bucket->writer, now),
                 reclaim_turn(&bucket->reclaim, now, repairs || raft_is_damaged(bucket->raft)));
+    /* Compaction and retention ask the log to begin a new segment. That waits while too many sealed
+     * ones lack their index files. */
     if (bucket->segments.sealing <= SEALING_MAX)
         wal_go_on_leaving(bucket->wal);
     return min_u64(next, reload_ns);
@@ -98,6 +100,8 @@ static void on_erased(void *ctx, uint64_t idx)
         lender_drop_reads(bucket->lender);
 }
 
+/* Tells whether this replica no longer needs its quarantined logs, which an erasure must remove: it
+ * votes or is the only one, and its log has no corrupt stretch. */
 static bool is_whole(void *ctx)
 {
     const struct bucket *bucket = ctx;
@@ -106,7 +110,8 @@ static bool is_whole(void *ctx)
     return (raft_is_alone(bucket->raft) || state.voter) && !bucket->segments.holed;
 }
 
-/* Reads and rounds wait for deletions that couldn't be read. Returns the next wanted time. */
+/* Reads and rounds wait for deletions that couldn't be read. Returns when to try loading them
+ * again, or UINT64_MAX. */
 static uint64_t reload(struct bucket *bucket, uint64_t now)
 {
     struct retry *retry = &bucket->reload;

@@ -7,7 +7,12 @@
  *
  * Messages of other replicas arrive at bucket_on_peer_message. They are dropped if this replica is
  * being removed, or if Raft doesn't admit their sender. A `tick` is Raft's heartbeat, which repair
- * and the eviction of retention settings read too. */
+ * and the eviction of retention settings read too.
+ *
+ * Among the other messages, a close_req asks for a promise that no further event is stored at or
+ * below a position in the global order. settle_req and outcome_req are the second phase of a
+ * two-phase commit, and holds_req lists the open prepares. `shown` counts the reads that netd has
+ * answered from the shared-memory cache. */
 #include "bucketd/core/bucket_internal.h"
 
 static void follow(struct bucket *bucket, uint32_t link, const struct msg_follow_req *req);
@@ -99,6 +104,8 @@ void dispatch_read(void *ctx, uint32_t link, const struct msg *msg)
         query_on_message(&bucket->events, link, msg);
 }
 
+/* The reply has the *watermark*, the end of the committed events, after which live events follow.
+ * query_whole_partition fails the request itself. */
 static void follow(struct bucket *bucket, uint32_t link, const struct msg_follow_req *req)
 {
     struct events *events = &bucket->events;
@@ -123,6 +130,7 @@ void bucket_on_peer_message(struct bucket *bucket, uint32_t node, const struct m
 {
     if (bucket->copy != COPY_KEPT || !raft_admit(bucket->raft, node, msg))
         return;
+    /* A repair fetches entries from another replica, which answers with chunks. */
     bool repairs = msg->tag == TAG_fetch || msg->tag == TAG_chunk;
     if (!repairs)
         raft_on_message(bucket->raft, node, msg);
@@ -137,6 +145,8 @@ void bucket_on_cpu(struct bucket *bucket, bool is_short)
     raft_on_cpu(bucket->raft, is_short);
 }
 
+/* A new netd first learns the last committed position. Overdue two-phase commits are reported to it
+ * from now on. */
 void bucket_on_link_up(struct bucket *bucket, uint32_t link)
 {
     env_tell_reached(bucket->env, link);

@@ -5,8 +5,8 @@
  * 1. The segment must continue the previous one, by index, term and hash chain. A missing or
  *    corrupt entry gives ERR_CORRUPT.
  * 2. Every child gets Raft's NOOP and CONFIG entries, the latter with its own bucket number. For
- *    all other entries, split/share.h decides, and calls back add_short (an entry without events)
- *    or add_transaction.
+ *    all other entries, share_entry keeps what concerns the child's partitions, and calls back
+ *    add_short (an entry without events) or add_transaction.
  * 3. Each child that has got an entry seals a segment, which has the age of the parent's.
  *
  * At the end, a child whose highest position in the global order is below the parent's gets a BOUND

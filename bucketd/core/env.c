@@ -4,9 +4,9 @@
  * - Jobs, which are blocking work in other threads. Running jobs are listed, so that the bucket can
  *   tell how long it has waited for the disk, and can free them when it ends. Failed jobs wait in a
  *   second list for their retries.
- * - Replies to a netd, the process that serves clients. They are preceded by `reached`, the
- *   position of the last committed event, so that netd raises its clock before it passes a reply
- *   on.
+ * - Replies to a netd, the process that serves clients. They are preceded by `reached`, the last
+ *   committed event's position in the global order. netd raises its logical clock to that before it
+ *   passes a reply on, so the client's next event is ordered after what it has seen.
  * - The cluster's time, which the clocks of a majority of the nodes have reached. It replaces this
  *   machine's clock if the two differ by more than CLOCK_ERROR_MS_MAX.
  *
@@ -47,6 +47,8 @@ void env_detach(struct env *env)
 
 /* --- jobs --- */
 
+/* Appends wait for two kinds of jobs: the log's flush, and the reads that their checks need
+ * (JOB_CHECK). */
 void env_start_job(struct env *env, struct job *job)
 {
     if (env->core.reached != NULL) {
@@ -67,7 +69,8 @@ static void on_done(struct job *job)
     job->done(job);
 }
 
-/* Without a bucket, nothing calls env_resume_jobs, so the job is given up. */
+/* Without a bucket, nothing calls env_resume_jobs, so the job is given up. Returns true if the
+ * caller should log a warning. */
 bool env_retry_job(struct env *env, struct job *job, enum err err)
 {
     if (env->core.reached == NULL) {
@@ -138,6 +141,7 @@ uint64_t env_jobs_reading_ns(struct env *env)
     return 0;
 }
 
+/* A job names the segments whose indexes it uses: `indexes` of them, from `segment` on. */
 bool env_jobs_use_index(const struct env *env, uint64_t segment)
 {
     for (const struct job *job = LIST_FIRST(&env->core.running); job != NULL;

@@ -24,7 +24,7 @@
 struct inventory_job {
     struct job job;
     struct bucket *bucket;
-    struct format_salt salt; /* of the first of its segments */
+    struct format_salt salt; /* names the job's first segment */
     uint64_t disk_id;
     uint32_t count;
     struct segment_inventory found[INDEX_SUMMARY_SEGMENTS];
@@ -97,6 +97,7 @@ static void job_done(struct job *base)
             env_start_job(bucket->env, &job_new(bucket)->job);
         return;
     }
+    /* Step 4. The segments' headers tell which were rewritten without regard to the runs. */
     runs_check_families(&bucket->runs);
     REQUEST_QUEUE_EACH (queued_request, request, &bucket->waiting_infos)
         bucket_answer_info(bucket, request->link, &request->msg.u.info_req);

@@ -1,7 +1,9 @@
-/* Connects a bucket's background merges, of sorted runs and of lookup tables, with the supervisor.
- * The supervisor divides the node's I/O budget for merges among the buckets that are merging, and
- * tells each its share. The bucket reports its lag: the most urgent class of merges that has fallen
- * behind, or MERGE_LAG_ROOM if one has while the merges of runs wait for disk space. */
+/* Connects a bucket's background merges, of sorted runs and of lookup tables, with the supervisor,
+ * the node's parent process. Both are derived files that speed up reads. The supervisor divides the
+ * node's I/O budget for merges among the buckets that are merging, and tells each its share. The
+ * bucket reports its lag: the most urgent class of merges that has fallen behind (tables of event
+ * ids, tables of tags or *terms*, then runs), or MERGE_LAG_ROOM if one has while the merges of runs
+ * wait for disk space. */
 #include "bucketd/core/bucket_internal.h"
 
 bool bucket_is_merging(const struct bucket *bucket)
@@ -17,6 +19,7 @@ void bucket_set_merge_share(struct bucket *bucket, const struct msg_merge_share 
 
 enum merge_lag bucket_merge_lag(const struct bucket *bucket)
 {
+    /* The last item, for "no class is behind", is 0, which is MERGE_LAG_NONE. */
     static const enum merge_lag lags[MERGE_CLASSES + 1] = {[MERGE_IDS] = MERGE_LAG_IDS,
                                                            [MERGE_TERMS] = MERGE_LAG_TERMS,
                                                            [MERGE_RUNS] = MERGE_LAG_RUNS};

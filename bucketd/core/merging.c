@@ -9,7 +9,12 @@
  * checked after each pass of the scrubber.
  *
  * When the log needs room, the runs are dropped first, then the tables of tags, then those of
- * ids. */
+ * ids.
+ *
+ * Here `holed` means that the log has a corrupt stretch, `unchecked` counts the old segments whose
+ * files a start hasn't inspected yet, and `copy` is COPY_KEPT unless this replica is being removed.
+ * The scrubber verifies the log's checksums in the background. A `_turn` function runs in each
+ * event-loop iteration, and returns when it needs the next one. */
 #include "bucketd/core/bucket_internal.h"
 
 #define FILE_BYTES_DEFAULT  (256ULL << 20)
@@ -110,6 +115,7 @@ uint64_t merging_turn(struct bucket *bucket, uint64_t now)
 static uint64_t turn_terms(struct bucket *bucket, uint64_t now, bool may_merge)
 {
     const struct segments *segments = &bucket->segments;
+    /* The segments are searched again only after another one was sealed. */
     if (!bucket->has_tags && segments->unchecked == 0 &&
         bucket->looked_for_tags != segments->sealed + 1) {
         bucket->looked_for_tags = segments->sealed + 1;

@@ -7,8 +7,9 @@
  * - A *released* replica is no longer wanted on this node. It stops, and its files are removed once
  *   its jobs have ended.
  *
- * netd answers reads from a shared-memory cache (`shelf`) without asking the bucket. So
- * replica_show_level publishes there until when this replica is known to be in sync (*level*). */
+ * netd, the process that serves clients, answers reads from a shared-memory cache (`shelf`) without
+ * asking the bucket. So replica_show_level publishes there until when this replica is known to be
+ * in sync (*level*). */
 #include "bucketd/core/bucket_internal.h"
 
 #include <inttypes.h>
@@ -61,6 +62,8 @@ struct raft *replica_new(struct bucket *bucket)
     return raft_new(&raft_config, bucket->env, bucket->wal, &callbacks);
 }
 
+/* UINT64_MAX is reserved for a sole replica: it tells netd that the cache may serve strong reads
+ * too. */
 void replica_show_level(const struct bucket *bucket)
 {
     uint64_t until = raft_is_alone(bucket->raft)
@@ -83,6 +86,7 @@ bool bucket_awaits_flush(const struct bucket *bucket)
     return bucket->stopping || wal_pending(bucket->wal) || !raft_awaits_others(bucket->raft);
 }
 
+/* A follower takes no transaction while too many sealed segments wait for their index files. */
 static bool has_room(void *ctx)
 {
     const struct bucket *bucket = ctx;
@@ -129,6 +133,8 @@ static void on_deposed(void *ctx)
     order_forget(&bucket->events.order);
 }
 
+/* Tells a follower's Raft whether clients use this replica: they have read or got live events since
+ * the last call, they subscribe, or their reads wait at the `gate`. */
 static bool is_read(void *ctx)
 {
     struct bucket *bucket = ctx;
@@ -139,12 +145,16 @@ static bool is_read(void *ctx)
            bucket->events.gate.held.count > 0;
 }
 
+/* Lost locks of two-phase commits (`holds`) and lost consumer groups (`ledger`) need a repair
+ * too. */
 static bool needs_repair(void *ctx)
 {
     const struct bucket *bucket = ctx;
     return repair_waits(bucket) || bucket->holds.lost || bucket->ledger.needs_repair;
 }
 
+/* A request has met corrupt data. Returns true if an intact replica may take over the leadership,
+ * and serve it. */
 static bool on_corrupt(void *ctx)
 {
     struct bucket *bucket = ctx;

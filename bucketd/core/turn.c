@@ -7,7 +7,12 @@
  * upkeep, flushes the log, and judges the disk. Each step returns the time at which it wants the
  * next turn, or NEVER. Most features cost one test of a field while they aren't in use. A flush in
  * this thread is followed by another turn at once, so the turn before it leaves the upkeep to that
- * one, and the appends don't wait for it. */
+ * one, and the appends don't wait for it.
+ *
+ * Raft's state is `raft`, and the log is `wal`. `holds` are the locks of two-phase commits,
+ * `ledger` has the consumer groups and timers, and `reclaim` is compaction. Reads wait at the
+ * `gate` until they may be served. The `pager` resumes work that has waited for the disk. A *split*
+ * gives the store more buckets. */
 #include "bucketd/core/bucket_internal.h"
 #include "bucketd/core/scan/pace.h"
 
@@ -69,6 +74,7 @@ static uint64_t resume_requests(struct bucket *bucket)
     uint64_t next = NEVER;
     if (pager_busy(&bucket->pager))
         pager_turn(&bucket->pager);
+    /* Indexes beyond their memory budget are evicted. */
     if (segments_are_full(&bucket->segments))
         segments_trim(&bucket->segments, NULL);
     if (bucket->consumers.arrived || bucket->consumers.crowded)
@@ -95,6 +101,7 @@ static uint64_t write_when_due(struct bucket *bucket)
         next = min_u64(next, schedules_turn(&bucket->writer));
         next = min_u64(next, max_age_turn(&bucket->writer));
     }
+    /* Readers of the global order need promises of positions, which can share this sync. */
     if (bucket->events.stamps.asked != 0 && wal_pending(bucket->wal))
         stamps_renew(&bucket->events);
     return next;
@@ -113,6 +120,7 @@ static uint64_t replicate(struct bucket *bucket)
         next = raft_turn(bucket->raft, now);
         answers_send(&bucket->events.answers, &bucket->events.answers.refusals);
         next = min_u64(next, gate_turn(gate, now));
+        /* A repair and a compaction write their new files in the same directory. */
         if (!bucket->reclaim.running)
             next = min_u64(next, repairer_turn(bucket->repairer, now));
         repair_find_groups(bucket, now);

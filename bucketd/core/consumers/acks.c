@@ -17,6 +17,8 @@ static enum err check_group(struct consumers *consumers, const struct msg_append
 static void refuse(struct events *events, uint32_t link, struct msg_fail_reply reply, enum err err,
                    const struct rec_group_acks *acks);
 
+/* Fails the request and returns false unless all acknowledgements hold. Otherwise the append's
+ * first event carries their changes into the log, unless the request is a prepare. */
 bool acks_check(struct consumers *consumers, uint32_t link, const struct msg_append_req *req)
 {
     struct events *events = consumers->events;
@@ -56,7 +58,8 @@ enum err acks_settle(struct consumers *consumers, struct span list, struct span 
     return ERR_OK;
 }
 
-/* Begins a decision. Returns the leader's groups, or NULL if they are lost. */
+/* Begins a decision. Returns the leader's groups, with its uncommitted changes, or NULL if
+ * corruption has lost them. */
 static struct groups *begin(struct consumers *consumers)
 {
     struct events *events = consumers->events;
@@ -66,6 +69,8 @@ static struct groups *begin(struct consumers *consumers)
     return ledger_newest(consumers->ledger, decision->now_ns);
 }
 
+/* Returns ERR_CHANGED if a ticket is stale, an event isn't pending, or an earlier one with its
+ * ordering key would stay pending. *label tells the client which ticket has failed. */
 static enum err check_group(struct consumers *consumers, const struct msg_append_req *req,
                             const struct rec_group_acks *acks, struct groups *groups,
                             uint64_t *label)
@@ -86,6 +91,8 @@ static enum err check_group(struct consumers *consumers, const struct msg_append
     return err;
 }
 
+/* A newer leader might accept the request, so the refusal waits for a proof that this replica still
+ * leads. */
 static void refuse(struct events *events, uint32_t link, struct msg_fail_reply reply, enum err err,
                    const struct rec_group_acks *acks)
 {

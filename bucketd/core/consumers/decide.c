@@ -10,7 +10,12 @@
  *
  * No logged state changes before the log has room, so a decision that waits or fails leaves the
  * group as it was. The answer leaves only when its entry is committed. An answer without an entry
- * waits for proof that this replica still leads. */
+ * waits for proof that this replica still leads.
+ *
+ * A group's `key` is one stream (KEY_STREAM), or a virtual key such as $all, which covers whole
+ * partitions. A partition's *watermark* is the end of its committed events. `known` has the events
+ * that the task has read, and a `link` is the connection to a netd, the process that serves
+ * clients. */
 #include "bucketd/core/consumers/task.h"
 
 #include "bucketd/core/events/skips.h"
@@ -143,10 +148,12 @@ static enum err ask_rules(struct group_task *task, struct groups *groups, struct
         decision->reply.outcome = GROUP_TOO_MANY;
         return ERR_OK;
     }
+    /* A consumer that only asks is remembered in the leader's memory, without a log entry. */
     if (reads || (joins && decision->consumer != NULL))
         decision->consumer = groups_note_asker(groups, group, req->consumer, decision->now_ns);
     bool needs_ends = req->op == GROUP_MOVE || req->op == GROUP_READ || req->op == GROUP_CLAIM;
     enum err err = needs_ends ? find_ends(task, groups) : ERR_OK;
+    /* A ticket names one delivery of an event. Events with stale tickets leave the request. */
     if (req->tickets.len > 0)
         tickets_narrow(decision);
     if (err == ERR_OK)
@@ -154,7 +161,8 @@ static enum err ask_rules(struct group_task *task, struct groups *groups, struct
     return err;
 }
 
-/* Sets the outcome for a missing group. Redis's error says whether the stream exists. */
+/* Sets the outcome for a missing group. Redis's error says whether the stream exists. A stream that
+ * has other groups, and a virtual key, always count as existing. */
 static enum err find_no_group(struct group_task *task, const struct groups *groups)
 {
     size_t first;
@@ -182,15 +190,17 @@ static enum err create(struct group_task *task, const struct groups *groups)
     return err;
 }
 
-/* Answers with the bucket's lineage (proto/lineage.h), the list of its *histories*, by which a
- * client can notice a restore. Logs the first history if there is none. */
+/* Answers with the bucket's lineage (proto/lineage.h), the list of its *histories*, to which each
+ * restore adds one, so that a client can notice a restore. Logs the first history if there is
+ * none. */
 static enum err tell_lineage(const struct events *events, struct decision *decision)
 {
     const struct msg_group_req *req = decision->req;
     buf_append_span(&decision->found, buf_span(&decision->groups->lineage));
     if (decision->found.len > 0)
         return ERR_OK;
-    /* A sole replica begins its log only with its first write, which a backup may precede. */
+    /* `birth` is the log's bootstrap id, which the first history's id fingerprints. A sole replica
+     * begins its log only with its first write, which a backup may precede. */
     const uint64_t birth = raft_is_alone(events->raft) ? 0 : raft_birth(events->raft);
     uint64_t id = lineage_first_id(&events->config->cluster_id, birth, (uint32_t)req->number);
     if (id == 0 || (req->flags & GROUP_NEVER_RESTORED) == 0)
@@ -292,6 +302,7 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
                decision->consumer != NULL) {
         groups_drop_asker(groups, group, group_find_consumer(group, task->req->consumer));
     } else {
+        /* These changes only move cursors past events that the group doesn't show. */
         groups_look_on(groups, changes);
     }
     if (task->req->op == GROUP_READ && group != NULL &&
@@ -303,9 +314,11 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
                                       : NULL;
     if (created != NULL)
         group_pack_filter(created, &task->filter);
+    /* Scans with this filter remember from now on which new events it rejects. */
     if (created != NULL ||
         (task->req->op == GROUP_READ && group != NULL && decision->found.len == 0))
         skips_open_for_group(&events->partitions, buf_span(&task->filter));
+    /* With GROUP_WAKE, blocked consumers wait at that netd, which is told when to read again. */
     if (task->req->op == GROUP_READ && group != NULL && decision->reply.outcome != GROUP_TOO_MANY) {
         wakeups_on_read(&consumers->wakeups, group, task->request.link, decision, task->seen_idx,
                         wal_commit_idx(events->wal));

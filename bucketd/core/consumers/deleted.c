@@ -3,9 +3,10 @@
  * group reads whole partitions. A *chain* is an ordered group's pending events with one ordering
  * key, or all those of a stream's group. A *parked* event has used up its deliveries.
  *
- * A client's deletion acknowledges them in its own entry, as far as it can (write/deletes.c). For
- * the rest, the leader marks the chains (groups/chains.h) that may have such events as suspect, and
- * checks those in the background, one event at a time:
+ * A client's deletion, which is logged as an event of the stream `$deletions`, acknowledges deleted
+ * pending events in its own entry, as far as it can (write/deletes.c). For the rest, the leader
+ * marks the chains (groups/chains.h) that may have such events as suspect, and checks those in the
+ * background, one event at a time:
  * - A deletion that `$deletions` lists takes all its pending events. A sweep reads each event of
  *   the chain to find them.
  * - A trim at an append takes only the events that nobody will work on. In a stream's group, these
@@ -13,7 +14,11 @@
  *   their room. An ordered group delivers trimmed events, so it loses one only when that is parked.
  *
  * A deletion counts even before it is committed, because the acknowledgement follows it in the
- * log. */
+ * log.
+ *
+ * A trim raises a stream's `first` version, and an erasure takes single `versions`. A pending
+ * event's `number` is its version in a stream's group, and otherwise its sequence in the partition.
+ * A holder from HOLDER_FIRST on is a consumer. A group is *full* at a limit on pending events. */
 #include "bucketd/core/consumers/consumers.h"
 
 #include "common/stream_name.h"
@@ -99,6 +104,8 @@ static void on_trimmed(struct consumers *consumers, uint32_t partition, const st
     }
 }
 
+/* A full stream's group gives up its trimmed events. If the limit that all groups share is reached,
+ * so do the others. */
 void deleted_pending_on_full(struct consumers *consumers, const struct group *group,
                              uint64_t now_ns)
 {
@@ -149,6 +156,7 @@ static void check(struct consumers *consumers, struct chain *chain)
         event = chain_first_parked(chain);
     if (event == NULL)
         return;
+    /* drop_trimmed has taken the trimmed events, so only erasures need reads. */
     if (!group_is_ordered(group) && !chain->sweep->erases) {
         chain->sweep->at = NO_PENDING;
         chain_suspect(&consumers->ledger->newest, chain);
@@ -226,6 +234,7 @@ static bool is_taken(struct consumers *consumers, const struct chain *chain,
     const uint32_t partition = chain->part->partition;
     struct span list = reply->events;
     struct rec_stored_event record;
+    /* A scan passes over deleted events. */
     if (rec_next_stored_event(&list, &record) != ERR_OK)
         return reply->next > event->number;
     if (event->holding.holder != HOLDER_PARKED &&

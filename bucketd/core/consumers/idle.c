@@ -1,12 +1,14 @@
-/* Removes the consumers of groups that hold no event and have sent no request for a day, as
- * rules_sweep decides. Once an hour, the leader goes through all groups, whether or not anybody
- * reads them: the limit on consumers is the bucket's, so the dead ones of an abandoned group would
- * lock new ones out of all the others. Each turn (event-loop iteration) looks at a bounded number
- * of groups, and writes at most one entry. */
+/* Removes a consumer group's consumers that hold no unacknowledged event and have sent no request
+ * for a day. rules_sweep finds them, and puts their removal into a *decision*, as changes for the
+ * log. Once an hour, the leader goes through all groups, whether or not anybody reads them: the
+ * limit on consumers is the bucket's, so the dead ones of an abandoned group would lock new ones
+ * out of all the others. Each turn (event-loop iteration) looks at a bounded number of groups, and
+ * writes at most one entry. */
 #include "bucketd/core/consumers/consumers.h"
 
 #define SWEEP_EVERY_NS (3600000 * NS_PER_MS)
-/* The pause when the log had no room, or this leader can't decide yet. */
+/* The pause when the log had no room, or this replica may not decide, as a leader before its first
+ * commit. */
 #define RETRY_NS        (1000 * NS_PER_MS)
 #define GROUPS_PER_TURN 256U
 

@@ -41,6 +41,9 @@ static uint64_t counted_of(const struct part *part)
     return min_u64(part->counted, uncounted_from(part) - part->next);
 }
 
+/* Returns true when the groups of `key`, or all groups if that is empty, are counted, or the time
+ * is up. Otherwise the request is tried again once `arrived` is set: by the end of a running scan,
+ * or else here. */
 bool lag_count(struct consumers *consumers, const struct groups *groups, struct span key,
                struct lag_count *count)
 {
@@ -62,6 +65,7 @@ void lag_count_some(struct consumers *consumers, const struct groups *groups)
     buf_release(&count.ends);
 }
 
+/* Returns the part's lag up to the sequence `end`. */
 uint64_t lag_of(const struct part *part, uint64_t end)
 {
     return counted_of(part) + end - min_u64(end, uncounted_from(part));
@@ -114,6 +118,7 @@ static bool go_on(struct consumers *consumers, const struct groups *groups, stru
 static const struct part *find_uncounted(const struct groups *groups, const struct group *group,
                                          const uint64_t *ends)
 {
+    /* A key such as $ce-order, which names a category, a type or a tag, is a filter too. */
     const bool filters = (group->key.kind == KEY_OF_GROUPS && group->key.name.len > 0) ||
                          group->config.filter.len > 0;
     for (uint32_t i = 0; filters && i < group->part_count; i++) {

@@ -58,6 +58,7 @@ void group_metrics_of_oldest(struct consumers *consumers, size_t count, struct b
     free(aged);
 }
 
+/* Warns that a group is full, at most every WARN_EVERY_NS. */
 void group_metrics_warn(struct events *events, const struct groups *groups, struct group *group)
 {
     const uint64_t now_ns = events->env->ops->now_ns(events->env);
@@ -77,7 +78,9 @@ void group_metrics_warn(struct events *events, const struct groups *groups, stru
     buf_release(&label);
 }
 
-/* A group whose stream's length can't be read shows no lag. Reading the group reports the error. */
+/* A *part* is the group's cursor `next` in one partition. `count` has the watermarks at which the
+ * lag of filtered groups was counted, if it was. Trimmed events, below ends.first, are no lag. A
+ * group whose stream's length can't be read shows no lag. Reading the group reports the error. */
 static void describe(struct consumers *consumers, const struct group *group,
                      const struct lag_count *count, bool with_consumers, struct buf *out)
 {

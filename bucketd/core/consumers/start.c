@@ -1,6 +1,7 @@
-/* Finds the first events of a consumer group that is created at, or moved to, a position in the
- * global order. The group has one *part* (cursor) for each of the bucket's partitions that it
- * reads, or one for its stream. The result is a sequence, or a version, for each.
+/* Finds the first events of a consumer group that is created at, or moved to, a *position*, an
+ * event's place in the order of all events across buckets. The group has one *part* (cursor) for
+ * each of the bucket's partitions that it reads, or one for its stream. The result is a sequence,
+ * or a version, for each.
  *
  * Positions ascend within a partition and within a stream. For each part, a bisection therefore
  * finds the first event with a higher position, or else the part's end. `start` keeps the finished
@@ -12,6 +13,8 @@
 static enum err begin_part(struct events *events, const struct key *key, uint32_t partition,
                            struct bisection *ret_range);
 
+/* Returns false if a read must wait for the disk. Otherwise start->found has the results, unless
+ * start->err is set. */
 bool group_start_find(struct consumers *consumers, const struct key *key, uint64_t position,
                       struct group_start *start)
 {
@@ -38,6 +41,7 @@ bool group_start_find(struct consumers *consumers, const struct key *key, uint64
     return true;
 }
 
+/* The range has all events of the partition, or the stream's untrimmed ones, committed or not. */
 static enum err begin_part(struct events *events, const struct key *key, uint32_t partition,
                            struct bisection *ret_range)
 {

@@ -5,11 +5,15 @@
  *
  * A new task waits for the next turn (event-loop iteration), so that the requests of one turn share
  * a log entry. `step` then alternates between deciding (decide.c) and reading the events that the
- * decision has wished for, until the task is answered or must wait. Each task has at most one read
- * under way.
+ * decision has wished for (a *wish* is a range of new events, or of unacknowledged ones), until the
+ * task is answered or must wait. Each task has at most one read under way.
  *
  * Memory is bounded: there are at most TASKS_MAX tasks, and while too many bytes are held or
- * unsent, only the tasks that already hold large events go on reading. */
+ * unsent, only the tasks that already hold large events go on reading.
+ *
+ * A task is `over` when it has failed or lost its link, `reads` while it waits for the disk, and
+ * `waits` for its next step otherwise. `arrived` says that some task is ready for a step, and
+ * `crowded` that one waits for memory. */
 #include "bucketd/core/consumers/task.h"
 
 #include "bucketd/core/events/evicted.h"
@@ -57,6 +61,8 @@ void groups_on_request(struct consumers *consumers, uint32_t link, const struct 
     consumers->arrived = task->waits = true;
 }
 
+/* Answers with the number of a key's groups, and its stream's retention setting. Both come from
+ * this replica's state, so it needn't lead. */
 void groups_answer_count(struct consumers *consumers, uint32_t link,
                          const struct msg_group_req *req)
 {
@@ -100,6 +106,7 @@ uint64_t groups_turn(struct consumers *consumers)
                               : next_ns;
 }
 
+/* A netd that was woken for a group has *passed*: it won't read, so another one may be woken. */
 void groups_on_pass(struct consumers *consumers, const struct msg_group_pass *pass)
 {
     const struct group *group = groups_find(&consumers->ledger->newest, pass->key, pass->group);
@@ -127,7 +134,8 @@ void groups_release(struct consumers *consumers)
     buf_release(&consumers->seen);
 }
 
-/* Only a bucket that has evicted settings from memory reads here, and those reads block. */
+/* The setting of an empty stream may be evicted from memory, and is then found in the log. Only a
+ * bucket that has evicted settings reads here, and those reads block. */
 static enum err find_setting(struct events *events, const struct key *key,
                              struct stored_retention *ret_setting)
 {
@@ -308,6 +316,7 @@ static void take_events(struct group_task *task, const struct msg_events_reply *
         known_add(&task->known, &task->key, wish->from, reply);
         if (reply->events.len > QUERY_USUAL_BYTES_MAX)
             hold(task, task->known.records.len);
+        /* A scan that stops short has used up its budget, and the task reads no more. */
         task->spent |= reply->more && reply->count < wish->count;
         if (!reply->more && wish->is_new && task->key.kind == KEY_STREAM)
             *BUF_ITEMS(uint64_t, &task->known.ends) = reply->next;

@@ -12,7 +12,11 @@
  * `queued`, and that set is rebuilt from the queue after a truncation (`cut`), when the queue is
  * empty, or when the set has doubled. `touched` collects the streams with committed deletions, so
  * that a round (one pass of compaction) knows where to look. Recovery fills only that, because the
- * committed deletions are read from `$deletions` afterwards (deletions_take). */
+ * committed deletions are read from `$deletions` afterwards (deletions_take).
+ *
+ * A deletion raises its stream's first version from `first_before` to `first`, and erases the
+ * versions below `erased_below` and those in `versions`. `last` remembers when each stream last had
+ * an erasure, for transactions that guard against one. */
 #include "bucketd/core/deletion/deletions.h"
 
 #include "bucketd/core/log/decode.h"
@@ -28,8 +32,8 @@
 /* Enough for about 200,000 streams. */
 #define TOUCHED_BYTES_MAX (8000U << 10)
 
-/* The head of a queue item: an event that deletes or trims, or a placeholder of one. The item's
- * body is the event's deletions. */
+/* The head of a queue item: an event that deletes or trims, or a placeholder of one, which an
+ * import stores without content. The item's body is the event's deletions. */
 struct queued {
     uint64_t version, timestamp_ms;
     uint32_t partition;
@@ -89,6 +93,8 @@ void deletions_on_entry(struct deletions *deletions, const struct wal_entry *ent
     struct event_read event;
     for (uint32_t left = entry->head->count; left > 0; left--) {
         if ((event_has_more(rest) || event_may_be_placeholder(rest)) && event_read(rest, &event)) {
+            /* Any other optional field shows that this log has deletions, which turns their upkeep
+             * on. */
             deletions->possible |=
                 (event.view.more & ~(MORE_ACKS | MORE_TAGS | MORE_EXTENSIONS)) != 0;
             if (is_listed(&event.view) || event.view.first > event.view.first_before)
@@ -218,6 +224,8 @@ static void apply(struct deletions *deletions, const struct queued *head, struct
     }
 }
 
+/* `since_ms` is the time of the oldest waiting erasure, and `newer_ms` that of the oldest since the
+ * last round began. 0 means none. */
 static void add_erasures(struct deletions *deletions, const struct queued *head,
                          const struct deletion *deletion)
 {
@@ -236,6 +244,8 @@ static void add_erasures(struct deletions *deletions, const struct queued *head,
 
 /* --- what others ask --- */
 
+/* Returns the stream's first version by the committed trims. `newest` is the one from the index,
+ * which includes uncommitted trims. */
 uint64_t deletions_first(const struct deletions *deletions, uint32_t partition, struct span stream,
                          uint64_t newest)
 {
@@ -266,6 +276,8 @@ uint64_t deletions_fullness(const struct deletions *deletions)
 
 /* --- rounds --- */
 
+/* The goal is what the round will record: the committed entries, and for each partition the length
+ * of its `$deletions`. Erasures from now on belong to the next round. */
 void deletions_begin_round(struct deletions *deletions, struct erased *ret_goal)
 {
     const struct wal_config *config = wal_settings(deletions->wal);

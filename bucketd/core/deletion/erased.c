@@ -6,7 +6,12 @@
  *
  * The file is replaced atomically. Its checksum is salted with the cluster and the bucket, and its
  * header names the disk. A file from another log therefore reads as "nothing is carried out", which
- * only makes compaction look at everything again. */
+ * only makes compaction look at everything again.
+ *
+ * In the header, `idx` is the log entry up to which erasures are carried out. No segment below
+ * `uncut` has copies of events in truncated entries or in prepares of two-phase commits. The last
+ * compaction of trimmed events has ended before the segment `planned_end`. `minds_tags` says that
+ * the one which set `uncut` has left no trimmed event with tags. */
 #include "bucketd/core/deletion/erased.h"
 
 #include "bucketd/core/log/segment.h"

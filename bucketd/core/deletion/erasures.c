@@ -45,6 +45,7 @@ static const struct record *record_at(const struct erasures *erasures, size_t at
     return (const void *)(erasures->records.ptr + at);
 }
 
+/* The hash table keeps 32 bits of each key's hash, its *tag*. */
 static uint32_t tag_of(const struct erasures *erasures, uint32_t partition, struct span stream,
                        uint64_t version)
 {
@@ -76,6 +77,7 @@ void erasures_add_range(struct erasures *erasures, uint32_t partition, struct sp
     take(erasures, &(struct erasure){partition, stream, range}, WHOLE);
 }
 
+/* Raises the start of the stream's range. Single versions stay. */
 void erasures_drop_below(struct erasures *erasures, uint32_t partition, struct span stream,
                          uint64_t below)
 {

@@ -13,6 +13,8 @@
 
 static void pop_events(struct derived *derived, uint64_t from_idx);
 
+/* Recovery is about to replay `segment`, which follows the entry `before`. The snapshots give the
+ * state up to there. */
 void derived_on_begin(struct derived *derived, uint64_t segment, const struct wal_point *before)
 {
     ledger_begin(derived->ledger, segment, before);
@@ -49,6 +51,7 @@ void derived_on_entry(struct derived *derived, const struct wal_entry *entry)
     *derived->stored += entry->head->count;
 }
 
+/* Passes on the log's last entry, which the leader has just appended. */
 void derived_on_written(struct derived *derived)
 {
     const struct wal *wal = derived->wal;
@@ -62,6 +65,8 @@ void derived_on_written(struct derived *derived)
     derived_on_entry(derived, &entry);
 }
 
+/* `acks` are acknowledgements for consumer groups, and `positions` the events' offsets in the
+ * segment. An append ends its stream's waiting schedule, so the timers are told too. */
 void derived_on_tx(struct derived *derived, const struct derived_tx *tx)
 {
     struct index *index = segments_open_index(derived->segments);

@@ -1,6 +1,6 @@
-/* Finds the retention setting of a stream (evicted.h). The table of timers has most settings. That
- * of an empty stream may have been evicted: the leader has logged it as an event, and every replica
- * has dropped it from memory.
+/* Finds the retention setting of a stream: its maximum length and age. The table of timers, in
+ * memory, has most settings. That of an empty stream may have been evicted: the leader has logged
+ * it as an event, and every replica has dropped it from memory.
  *
  * An eviction's event id is computed from the partition, the stream, its next version, and a
  * counter, the generation. A setting that changes while its stream stays empty is evicted again
@@ -19,6 +19,9 @@ static enum err find_cached(struct events *events, uint32_t partition, struct sp
 static enum err look_up(struct events *events, uint32_t partition, struct span name, uint64_t next,
                         struct evictions *ret_evictions);
 
+/* A setting is *unloaded* if its stream has got an event since the eviction, which happened at the
+ * next version `evicted_next`. An empty stream without any entry may be evicted too, unless the log
+ * has no eviction at all: `evicted_from` is the first one's position, or 0. */
 enum err evicted_find_setting(struct events *events, const struct stream_ref *stream,
                               struct stored_retention *ret_setting)
 {
@@ -35,6 +38,8 @@ enum err evicted_find_setting(struct events *events, const struct stream_ref *st
     return ERR_OK;
 }
 
+/* Finds the id for the next eviction. ERR_NOTFOUND: all generations are used, so the setting stays
+ * in memory. */
 enum err evicted_find_free_id(struct events *events, const struct stream_ref *stream,
                               struct uuid *ret_id)
 {

@@ -13,7 +13,12 @@
  * 1. A gap has only committed events, so no truncation makes it wrong.
  * 2. The filter has rejected each event in a gap. So a chunk records nothing if it has dropped
  *    events for their positions alone, or if corruption may hide the end of the log.
- * 3. Only scans with the same filter and the same treatment of erased events share a gap. */
+ * 3. Only scans with the same filter and the same treatment of erased events share a gap.
+ *
+ * A *chunk* is the events of one reply. A scan's *source* is its iterator: `at` is its current
+ * number, `end` its last one, and `watermark` the end of the committed events. It `spans_bucket` if
+ * it counts positions, the places in the global order. `more` says that the scan goes on after this
+ * chunk. */
 #include "bucketd/core/events/skips.h"
 
 #include "common/assert.h"
@@ -64,6 +69,7 @@ void skips_begin(struct partitions *partitions, struct reader *reader)
 void skips_end(struct partitions *partitions, const struct reader *reader, struct span found,
                bool more)
 {
+    /* `has_strayed` says that events were dropped for their positions (invariant 2). */
     if (!has_gaps(reader) || (reader->positions.is_used && reader->positions.has_strayed))
         return;
     const struct gap_reader whose = gap_reader_of(reader);
@@ -74,6 +80,8 @@ void skips_end(struct partitions *partitions, const struct reader *reader, struc
              reader->cost >= partitions->skips_cost * (reader->yielded + 1));
 }
 
+/* Opens a gap at each partition's end for a consumer group's filter, so that its reads needn't
+ * examine the events that arrive and don't pass. */
 void skips_open_for_group(struct partitions *partitions, struct span words)
 {
     struct filter *filter;

@@ -4,10 +4,15 @@
  * 2. The stream's own retention setting: MAXLEN, and a trim by MAXAGE that is due.
  * 3. The request's own trim options (*asks*, proto/deletion.h), such as XADD's MAXLEN or MINID.
  *
- * With the option ACKED, 2 and 3 stop at the first event that a consumer group needs (ack_floor.h).
- * The result is stored with the event, so replicas don't repeat the decision.
+ * With the option ACKED, 2 and 3 stop at the first event that a consumer group needs, because it
+ * hasn't read or acknowledged it. A *schedule*, an event that waits to fire at a time, is needed
+ * too. The result is stored with the event, so replicas don't repeat the decision.
  *
- * The invariant is that a stream's beginning only rises, and never passes its next version. */
+ * The invariant is that a stream's beginning only rises, and never passes its next version.
+ *
+ * A stream's `ends` are its first and its next version, with this transaction's events, and
+ * `stored` is its next version without them. The stream `$deletions`, which logs deletions, is
+ * never trimmed by a rule. */
 #include "bucketd/core/events/events.h"
 
 #include <stdio.h>
@@ -39,6 +44,9 @@ static bool ends_in_schedule(struct events *events, uint32_t partition,
                : ack_floor_keeps_schedule(events, partition, stream->stream);
 }
 
+/* Decides for the transaction's i-th event, and takes its asks off the list. Returns false if the
+ * request has failed, or must wait for the disk. An `approximate` ask (XADD with ~) never fails for
+ * a MINID that is a time. */
 bool trims_apply(struct events *events, uint32_t link, const struct msg_append_req *req, uint32_t i,
                  struct span *asks, struct tx_stream *stream)
 {
@@ -105,6 +113,8 @@ static bool raise_first(struct events *events, uint32_t link, const struct msg_a
                                                       &req->partition_key, ask, stream));
 }
 
+/* Refuses a MINID that is a time, and an erasure up to a version (DELETION_BOUNDED) that the stream
+ * hasn't reached. */
 bool trims_check_ask(struct events *events, uint32_t link, const struct msg_append_req *req,
                      const struct rec_deletion_ask *ask, uint64_t next)
 {
@@ -134,6 +144,9 @@ uint64_t trims_erased_below(const struct rec_deletion_ask *ask, uint64_t next)
     return (ask->flags & DELETION_BOUNDED) != 0 ? min_u64(ask->number, next) : next;
 }
 
+/* Raises stream->ends.first by one ask. DELETION_KEEP and DELETION_CONFIGURE keep the newest
+ * `number` events (the latter all, for 0), DELETION_BELOW those from that version on, and
+ * DELETION_STREAM erases the stream. */
 enum err trims_find_first(struct events *events, uint32_t partition, const struct uuid *key,
                           const struct rec_deletion_ask *ask, struct tx_stream *stream)
 {

@@ -14,7 +14,11 @@
  * - An event is stalled exactly if an earlier event of its chain is parked or has no delivery.
  * - A lease exists for a token exactly while consumers hold events with that token, and counts
  *   them.
- * - A part's quiet prefix has no event that a change has freed: `review` shortens the prefix. */
+ * - A part's quiet prefix has no event that a change has freed: `review` shortens the prefix.
+ *
+ * A holder from HOLDER_FIRST on is a consumer. A *lease* is the time for which it may keep its
+ * events, and those of one request are renewed together. Only the leader's groups are
+ * `is_indexed`. */
 #include "bucketd/core/groups/chains.h"
 
 #include <stdlib.h>
@@ -330,10 +334,12 @@ static void review(struct groups *groups, struct group *group, struct part *part
                    struct pending *event, const struct pending *earlier)
 {
     const uint32_t holder = event->holding.holder;
+    /* The prefix is the events below quiet.below, and quiet.since_ns its earliest lease. */
     if (earlier == NULL && holder == HOLDER_NOBODY)
         part->quiet.below = min_u64(part->quiet.below, event->number);
     else if (earlier == NULL && holder >= HOLDER_FIRST && event->number < part->quiet.below)
         part->quiet.since_ns = min_u64(part->quiet.since_ns, leases_since_ns(groups, group, event));
+    /* A trimmed event is dropped once no consumer will work on it, so its chain is checked now. */
     if (!group_is_ordered(group) && (holder == HOLDER_PARKED || event->holding.due_ms != 0))
         chain_suspect(groups, chain_of_stream_group(groups, group));
     else if (is_linked(group, event->tag) && earlier == NULL && holder == HOLDER_PARKED)

@@ -8,7 +8,11 @@
  *
  * Each pending event counts in exactly one figure: as parked, as lag, or as pending. Lag has the
  * events that were never delivered. It also has the stalled ones, which no claim can get, although
- * their consumer may still acknowledge them. */
+ * their consumer may still acknowledge them.
+ *
+ * An event's `holder` is HOLDER_NOBODY, HOLDER_PARKED, or a consumer from HOLDER_FIRST on. Clients
+ * see parked events as those of a consumer named GROUP_PARKED. `earlier` is the event before it in
+ * its chain. */
 #include "bucketd/core/groups/rules.h"
 
 #include <stdlib.h>
@@ -24,6 +28,8 @@ static void pack_consumers(const struct group *group, uint64_t parked, uint64_t 
                            struct buf *out);
 static uint32_t *count_stalled(const struct group *group);
 
+/* Answers XPENDING for the range between the request's two places (partition and number), without
+ * the second. With GROUP_OWN, it lists only the named consumer's events. */
 void rules_list(struct decision *decision)
 {
     const struct group *group = decision->group;
@@ -101,6 +107,8 @@ static struct span holder_name(const struct group *group, uint32_t holder)
     return span_str(holder == HOLDER_PARKED ? GROUP_PARKED : "");
 }
 
+/* A group is full if one of its parts, or all groups of the bucket together, have reached their
+ * limit on pending events. */
 bool rules_is_full(const struct group_settings *settings, const struct groups *groups,
                    const struct group *group)
 {

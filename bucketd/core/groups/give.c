@@ -21,7 +21,12 @@
  *
  * An event can be delivered only once it has been read from the disk (known.h). At the first event
  * that hasn't, the walk starts guessing: it goes on as if the event were there, only to gather
- * wishes for all the events that it would need. The caller reads those, and decides again. */
+ * wishes for all the events that it would need. The caller reads those, and decides again.
+ *
+ * A *stream's group* reads one stream, as in Redis, and has no tags. An *ordered* group reads whole
+ * partitions. A request's `token` stays the same when it is repeated, and is stored with each event
+ * that it delivers. decision->tags is a scratch set: of tags in step 1, and then of the released
+ * places. */
 #include "bucketd/core/groups/rules.h"
 
 #include <stdlib.h>
@@ -328,6 +333,7 @@ static void give_new(struct giving *giving, const struct part *part, uint64_t en
             break;
         }
         place.number = event->end;
+        /* An item without a record stands for events that are deleted or filtered out. */
         if (event->len == 0 || is_released(decision, event->place))
             continue;
         uint64_t added = giving->added;
@@ -367,7 +373,9 @@ static void add(struct giving *giving, const struct known_event *event)
     }
 }
 
-/* Tells an empty read which limit on pending events has stopped it, if one has. */
+/* Tells an empty read which limit on pending events has stopped it, if one has. GROUP_FULL means
+ * that each part is at its own limit, and GROUP_BUCKET_FULL that the shared one is reached. `count`
+ * is the limit of a part, or 0 if other groups have used up this one's reserve too. */
 static void judge_fullness(struct decision *decision)
 {
     const struct group *group = decision->group;
@@ -394,6 +402,9 @@ static void claim(struct giving *giving, struct group_place place, const struct 
     uint64_t since_ns = leases_since_ns(decision->groups, decision->group, event);
     bool idle = holding->holder == HOLDER_NOBODY ||
                 (decision->now_ns - since_ns) / NS_IN_MS >= decision->req->idle_ms;
+    /* A consumer that rereads its own events (GROUP_OWN), or renews them by tickets, gets only
+     * those. Any other claim needs a delivered or delayed event that is idle for long enough, isn't
+     * parked, has no delay left, and is first in its chain. */
     bool may = (decision->req->flags & GROUP_OWN) != 0 || decision->req->tickets.len > 0
                    ? own && !event->is_stalled
                    : pending_is_known(event) && holding->holder != HOLDER_PARKED &&
@@ -405,6 +416,7 @@ static void claim(struct giving *giving, struct group_place place, const struct 
         drop(giving, place);
         return;
     }
+    /* A renewal restarts the lease, and needs no log entry. JUSTID counts no delivery. */
     const bool renews = is_repeated(giving, event) || (own && just_id);
     if (!renews && rules_is_spent(decision, holding->deliveries, true)) {
         park(giving, place, holding->deliveries);

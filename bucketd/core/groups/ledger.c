@@ -1,7 +1,8 @@
-/* Keeps the *ledger*, a replica's consumer groups and timers, in step with its log. Every replica
- * has the view `committed`. A leader also has `newest`, which includes its uncommitted decisions,
- * is built when first needed, and is dropped when it is deposed. So a truncation (`cut`) needs no
- * undo in either. The timers have one view, with their own undo.
+/* Keeps the *ledger*, a replica's consumer groups and timers (scheduled events and streams'
+ * retention settings), in step with its log. Every replica has the view `committed`. A leader also
+ * has `newest`, which includes its uncommitted decisions, is built when first needed, and is
+ * dropped when it is deposed. So a truncation (`cut`) needs no undo in either. The timers have one
+ * view, with their own undo.
  *
  * An entry's changes wait in a queue until the entry is committed, and a cut removes them from the
  * queue. The end of a segment waits in the same queue, with the timers as they were when it was
@@ -10,7 +11,11 @@
  *
  * A start trusts a snapshot only if its last index and chain hash match the log. Otherwise it goes
  * back to an older snapshot, or to nothing, and replays the segments from there. If that fails too,
- * the ledger is lost: it offers no groups rather than wrong ones. */
+ * the ledger is lost: it offers no groups rather than wrong ones.
+ *
+ * A snapshot is *large* if it exceeds one disk block. *Pruning* removes old large ones, but keeps
+ * the newest two files. Entries hold a group's decisions as encoded *changes*, which groups_apply
+ * rejects if they don't fit the state before them. */
 #include "bucketd/core/groups/ledger.h"
 
 #include <inttypes.h>
@@ -118,11 +123,13 @@ void ledger_open(struct ledger *ledger, bool damaged)
 {
     if (damaged && ledger->may_have_groups)
         lose(ledger, "the newest segment is damaged");
+    /* Recovery has ended, so the timers stop putting off their changes. */
     ledger->timers.defers_from = 0;
     ledger_on_commit(ledger, wal_commit_idx(ledger->wal));
     const uint64_t newest = wal_segment(ledger->wal);
     if (newest > 0 && snapshot_is_large(timer_table_saved_bytes(&ledger->timers))) {
         ledger->prunings_left = PRUNINGS_AFTER_LARGE;
+        /* Without bytes, the job only prunes. */
         submit(ledger, newest - 1, &(struct buf){0});
     }
 }
@@ -235,6 +242,8 @@ void ledger_on_entry(struct ledger *ledger, const struct wal_entry *entry)
     push(ledger, (struct uncommitted_item){.idx = entry->head->idx, .body = changes});
 }
 
+/* Applies the leader's decision to `newest`. Its entry reaches the queue separately, once it is in
+ * the log. */
 void ledger_on_decided(struct ledger *ledger, struct span changes, uint64_t now_ns)
 {
     bool fits = groups_apply(&ledger->newest, changes, now_ns);

@@ -11,8 +11,13 @@
  * rules_sweep, which frees consumers that the log never knew.
  *
  * A request may arrive twice, after a lost answer. Its token is stored with the group that it
- * creates, and with each event that it gives back. The repeat therefore finds its own token,
- * changes nothing, and gets the same answer. */
+ * creates, and with each event that it gives back. The repeat of such a request therefore finds its
+ * own token, changes nothing, and gets the same answer.
+ *
+ * A holder from HOLDER_FIRST on is a consumer. req->number is the operation's argument: where a
+ * group begins, the bits of the settings to change, or XNACK's mode. SILENT doesn't count the
+ * failed delivery, FAIL counts it, and FATAL parks the event, or leaves it to claims.
+ * rules_is_spent tells whether a number of deliveries has reached the group's limit. */
 #include "bucketd/core/groups/rules.h"
 
 #include <stdlib.h>
@@ -99,6 +104,7 @@ void rules_move(struct decision *decision)
     decision->needs_entry = true;
 }
 
+/* known->ends has each part's end, or its first event after the position that was asked for. */
 static void move_part(struct decision *decision, uint32_t number, uint32_t i, uint32_t partition)
 {
     uint64_t next = decision->req->number;
@@ -170,6 +176,8 @@ void rules_acknowledge(struct decision *decision)
     }
 }
 
+/* Acknowledges the events of a two-phase commit that has committed. They have taken effect, so it
+ * doesn't matter who holds them now. */
 void rules_settle(struct decision *decision, struct span places)
 {
     struct group_place place;
@@ -179,6 +187,9 @@ void rules_settle(struct decision *decision, struct span places)
     }
 }
 
+/* Acknowledges events in one transaction with appends to this partition key. ERR_CHANGED: an event
+ * isn't pending, or an earlier one of its chain would stay so. ERR_CROSSSLOT: an event has another
+ * key. */
 enum err rules_commit(struct decision *decision, struct span places,
                       const struct uuid *partition_key)
 {
@@ -217,6 +228,8 @@ static enum err commit_by_stream(struct decision *decision, struct span places,
     return err;
 }
 
+/* Checks as rules_commit does, for a two-phase commit: the events may have any key, and no change
+ * is logged. The places must ascend. */
 enum err rules_prepare(struct decision *decision, struct span places)
 {
     struct buf *taken = &decision->touched;
@@ -323,6 +336,8 @@ static uint64_t backoff_ms(const struct rec_group_config *config, uint64_t deliv
     return min_u64(config->backoff_first_ms << doublings, config->backoff_max_ms);
 }
 
+/* Takes back the events of an answer that never reached its consumer, and uncounts that
+ * delivery. */
 void rules_return(struct decision *decision)
 {
     const struct group *group = decision->group;

@@ -1,12 +1,14 @@
 /* Serializes a bucket's consumer groups as the log's changes that rebuild them from nothing, for a
  * snapshot or for a new leader's working copy. groups_apply loads them. The bucket-wide values that
- * are logged in the same way come last. A *part* is a group's cursor and pending events in one
- * partition. A delayed event takes two changes: the first has the delay's length, and the second
- * its end.
+ * are logged in the same way come last: the history of restores (`lineage`), the state of a split
+ * into more buckets, and the events' ages for retention. A *part* is a group's cursor and pending
+ * events in one partition. A delayed event takes two changes: the first has the delay's length, and
+ * the second its end.
  *
  * The order lets every change fit the state before it: a group, its config, its consumers, and then
  * each part's pending events. A part's cursor comes last, because CHANGE_ADD moves the cursor.
- * Nothing is saved that only the leader knows. */
+ * Nothing is saved that only the leader knows, such as a consumer without a number (HOLDER_NOBODY),
+ * or a cursor beyond the `logged` one. */
 #include "bucketd/core/groups/state.h"
 
 static void save_group(const struct group *group, struct changes *out);

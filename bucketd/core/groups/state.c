@@ -81,6 +81,8 @@ bool groups_apply(struct groups *groups, struct span changes, uint64_t now_ns)
     return !reader.at.bad;
 }
 
+/* Moves the leader's cursors past events that a group doesn't show, without a log entry. `logged`
+ * stays behind. */
 void groups_look_on(struct groups *groups, struct span changes)
 {
     struct change_reader reader = changes_read(changes);
@@ -93,6 +95,7 @@ void groups_look_on(struct groups *groups, struct span changes)
     }
 }
 
+/* A new leader has begun each delay anew. This shortens it to what is left by the wall clock. */
 void groups_resume_delays(struct groups *groups, uint64_t now_ns, uint64_t clock_ms)
 {
     for (size_t i = 0; i < groups_count(groups); i++) {
@@ -126,6 +129,7 @@ size_t groups_of_key(const struct groups *groups, struct span key, size_t *ret_f
     return end - *ret_first;
 }
 
+/* Virtual keys, such as $all, begin with "$", and "%" is the next character. */
 size_t groups_of_virtual_keys(const struct groups *groups, size_t *ret_first)
 {
     *ret_first = labels_seek(&groups->sorted, &(struct label){.key = span_str("$")});
@@ -137,6 +141,8 @@ uint32_t groups_free_number(const struct groups *groups)
     return slot_free(&groups->by_number, 0);
 }
 
+/* Returns how many of this bucket's partitions a group on this key reads. KEY_OF_GROUPS covers all
+ * of them, and any other key at most one. */
 uint32_t groups_partitions(const struct groups *groups, const struct key *key, uint32_t *ret_first)
 {
     *ret_first = key->kind == KEY_OF_GROUPS ? groups->bucket : key->partition;
@@ -224,6 +230,8 @@ void groups_drop_asker(struct groups *groups, struct group *group, struct consum
 
 /* --- changes --- */
 
+/* Returns false if the change doesn't fit the state. The first five kinds store values of the whole
+ * bucket, which other modules interpret. */
 static bool apply(struct groups *groups, const struct change *change, uint64_t now_ns)
 {
     if (change->kind == CHANGE_LINEAGE)
@@ -378,6 +386,8 @@ static struct consumer *consumer_new(struct groups *groups, struct group *group,
     return consumer;
 }
 
+/* ADD and WAIT make an event pending, and HOLD gives it another holder or delay. The last case is
+ * DONE, its acknowledgement. */
 static void apply_in_part(struct groups *groups, struct group *group, struct part *part,
                           const struct change *change, uint64_t now_ns)
 {
@@ -457,8 +467,10 @@ static void hold(struct groups *groups, struct group *group, struct part *part,
     chains_on_held(groups, group, part, event, before);
 }
 
-/* Sets when the event's delay ends. The length comes from the holding before (holding_is_length).
- * Without one, the longest delay is assumed until groups_resume_delays shortens it. */
+/* Sets when the event's delay ends. A delay is logged as two holdings with one token: the first has
+ * its length in `due_ms`, and the second its end by the wall clock. So the length comes from the
+ * holding before. Without one, the longest delay is assumed until groups_resume_delays shortens
+ * it. */
 static void time_delay(struct pending *event, struct holding before)
 {
     const bool is_delayed = event->holding.due_ms != 0;

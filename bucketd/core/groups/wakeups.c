@@ -10,7 +10,11 @@
  * waited longest, and takes them off the queue. Otherwise it sets the timer to that time.
  *
  * No event is missed, because a wakeup stays due while `news_idx` exceeds `seen_idx`, and only a
- * read that has left nothing more raises `seen_idx`. A wakeup in vain only costs an empty read. */
+ * read that has left nothing more raises `seen_idx`. A wakeup in vain only costs an empty read.
+ *
+ * A read's *claim* is the idle time after which it takes other consumers' events, in milliseconds
+ * plus 1, or 0 for none. A group's *load* is its unacknowledged events that count towards the
+ * limit. rules_free_ns tells when a lease or a delay of one of them ends. */
 #include "bucketd/core/groups/wakeups.h"
 
 #include <stdlib.h>
@@ -180,7 +184,9 @@ static void note_news(struct wakeup *wakeup, uint64_t idx)
     wakeup->news_idx = idx;
 }
 
-/* A stream of another partition key may have the same name, and then wakes a group in vain. */
+/* A stream of another partition key may have the same name, and then wakes a group in vain. Notes a
+ * committed event of the entry `idx`. Without `event`, all groups count as concerned. A timer's
+ * `place` is 0 while it isn't set. */
 void wakeups_on_event(struct wakeups *wakeups, uint64_t idx, uint32_t partition,
                       const struct filter_event *event)
 {

@@ -1,6 +1,7 @@
-/* The lock table of a bucket (holds.h), which every replica derives from its log. A *hold* is one
- * open prepare of a two-phase commit. Its *claims* are the hashes of what it locks: keys, streams'
- * names, event ids and pending events. A hold follows its entries:
+/* The lock table of a bucket, which every replica derives from its log. A *hold* is one open
+ * prepare of a two-phase commit. Its *claims* are the hashes of what it locks: partition keys,
+ * streams' names, event ids that a client has chosen, and the consumer groups' pending events that
+ * it acknowledges (*acks*). A collision of hashes only locks too much. A hold follows its entries:
  *
  * 1. Its ENTRY_PREPARE adds it, with a copy of its keys and acks after its struct.
  * 2. Its ENTRY_SETTLED sets settled_idx, which takes it out of the view HOLDS_NEWEST, by which the
@@ -99,6 +100,8 @@ void holds_release(struct holds *holds)
     holds->commit_idx = 0;
 }
 
+/* Ends recovery. The table is `lost` if a prepare is unreadable, or corruption may hide one
+ * (`incomplete`). Any key may then be locked, so the replica takes no appends. */
 void holds_open(struct holds *holds)
 {
     holds->is_open = true;
@@ -328,6 +331,8 @@ struct hold *holds_of_place(const struct holds *holds, struct span key, struct s
     return claimant(holds, HOLDS_NEWEST, hash_of_place(holds, key, group, place));
 }
 
+/* The next four functions serve reads, which wait for a hold whose events they might miss. They
+ * return its prepare's index, or 0. */
 uint64_t holds_part_of_key(const struct holds *holds, const struct uuid *partition_key)
 {
     return idx_of(claimant(holds, HOLDS_COMMITTED, hash_of_id(holds, CLAIM_PART, partition_key)));

@@ -1,7 +1,9 @@
-/* Finds the open prepares (*holds*) again at a start, without reading the whole log (snapshot.h).
- * When a segment is sealed, its file `holds` lists where they lie. A start does this:
+/* Finds the *holds* again at a start, without reading the whole log. A hold is an open prepare of a
+ * two-phase commit, which locks keys until a later entry settles it. When a segment is sealed, its
+ * file `holds` lists where they lie. A start does this:
  *
- * 1. If the newest segment's checkpoint counts no open prepare, there is nothing to do.
+ * 1. If the newest segment's checkpoint, the log's state at its beginning, counts no open prepare,
+ *    there is nothing to do.
  * 2. If the previous segment's file is intact and fits the log, the listed entries are read. One
  *    that has moved, because its segment was rewritten, is searched for.
  * 3. Otherwise ever longer stretches at the log's end are replayed, until as many open prepares are
@@ -118,6 +120,8 @@ static bool load(struct holds *holds, struct run run)
     wal_data_path(salt.segment, false, path);
     for (size_t i = 0; i < run.count; i++) {
         const struct stored_hold *stored = &run.list[i];
+        /* The initial value stands in for a prepare that can't be read. It has no keys, but can be
+         * aborted. */
         struct prepare prepare = {.transaction_id = stored->transaction_id,
                                   .commit_event = stored->commit_event,
                                   .deadline = stored->deadline,

@@ -191,6 +191,8 @@ void index_file_use_cache(struct index_file *file, struct index_cache *cache)
     index_cache_pin(cache, file->held);
 }
 
+/* Returns verified bytes, or NULL. Bytes that were joined from cached pages lie in the cache's
+ * scratch buffer, until the next such call. */
 const uint8_t *index_file_at(struct index_file *file, uint64_t offset, uint64_t len)
 {
     if (offset < INDEX_PAGE || offset > file->layout.page_crcs ||
@@ -340,6 +342,7 @@ enum err index_file_stream(struct index_file *file, uint32_t slot, struct sidx_e
     if (at == NULL)
         return ERR_CORRUPT;
     memcpy(&entry, at, sizeof entry);
+    /* A stream that was only trimmed in this segment has an entry without events. */
     bool only_trimmed = entry.count == 0 && entry.trimmed && entry.first_version > 0;
     if (!only_trimmed && !list_fits(file, entry.first_version, entry.list, entry.count))
         return ERR_CORRUPT;
@@ -377,6 +380,7 @@ enum err index_file_term(struct index_file *file, uint32_t slot, struct tidx_ent
     return ERR_OK;
 }
 
+/* A trimmed stream's first version follows its name, so those 8 bytes are loaded too. */
 struct span index_file_name(struct index_file *file, const struct sidx_entry *entry)
 {
     uint64_t offset = entry->name * (uint64_t)INDEX_NAME_UNIT;

@@ -1,8 +1,9 @@
 /* Lists the hashes of a sealed segment's event ids, with the events' offsets, from its index file
- * index.eidx. A background job builds the lookup tables of ids from them. The file is a hash table:
- * a bucket's number is the top bits of an id's hash, and an entry's tag the next 32. Walking the
- * buckets in order thus gives ascending hashes. Any gap or descent is reported as ERR_CORRUPT,
- * because a table of ids that lacked one would let a duplicate in. */
+ * index.eidx. A background job builds the lookup tables of ids from them, by which appends find
+ * duplicates across many segments. The file is a hash table: a bucket's number is the top bits of
+ * an id's hash, and an entry's tag the next 32. Walking the buckets in order thus gives ascending
+ * hashes. Any gap or descent is reported as ERR_CORRUPT, because a table of ids that lacked one
+ * would let a duplicate in. */
 #include "bucketd/core/index/ids.h"
 
 #include "bucketd/core/index/file.h"
@@ -10,6 +11,7 @@
 static enum err list(struct index_file *file,
                      void (*each)(void *ctx, uint64_t hash, uint32_t offset), void *ctx);
 
+/* *ret_bits is how many top bits of each hash are known. The others are 0. */
 enum err index_list_ids(struct disk *disk, const struct format_salt *salt,
                         void (*each)(void *ctx, uint64_t hash, uint32_t offset), void *ctx,
                         uint32_t *ret_bits)

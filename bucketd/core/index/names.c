@@ -308,6 +308,7 @@ enum err index_find_names(struct index *index, const struct span *names, uint32_
     if (err != ERR_OK)
         return err;
     struct index_file *file = index->files->file[INDEX_NAMES];
+    /* The segment has too many names. Stretches of 0 bytes stand for the whole file. */
     if (file->header.keys == 0 && file->header.events > 0) {
         *ret_stretches = (struct stretches){0};
         return ERR_OK;
@@ -357,6 +358,8 @@ bool index_names_next(struct index_names *names, struct index_name *ret_name)
     return true;
 }
 
+/* Returns where the next set stretch after that of `position` begins, or UINT64_MAX. Backwards, it
+ * returns where the previous one ends, or 0. */
 uint64_t stretches_next(const struct stretches *stretches, uint32_t position, bool backward)
 {
     const uint64_t own = position / stretches->bytes, one = 1;

@@ -1,7 +1,8 @@
 /* Computes *terms*, the 64-bit hashes by which events with tags are indexed, and looks them up in a
  * segment's index. Such an event has a term for its type (`name`), and two for each tag: with and
- * without its partition key. An event without tags has none. A term leads to ascending *positions*,
- * which are offsets in the segment. Terms may collide, so a position is only a candidate.
+ * without the event's partition key, for queries within one key and across all. An event without
+ * tags has none. A term leads to ascending *positions*, which are offsets in the segment. Terms may
+ * collide, so a position is only a candidate.
  *
  * The index is in memory (term_table.h) or in the file tag.tidx. Both forms give a term's positions
  * by number, so one galloping search, index_seek_term, serves both. */
@@ -138,8 +139,10 @@ enum err index_term_at(struct index *index, uint32_t number, uint64_t *ret_term,
     return err;
 }
 
-/* Narrows [low, high) down to the first position at or above `bound`. The steps double until one
- * has passed that position. All further ones would leave the range, which is halved instead. */
+/* Finds the list's first position at or after `from`, or backwards its last one at or before. The
+ * search starts at list->at, where the last one has ended. It narrows [low, high) down to the first
+ * position at or above `bound`. The steps double until one has passed that position. All further
+ * ones would leave the range, which is halved instead. */
 enum err index_seek_term(struct index *index, struct term_list *list, uint32_t from, bool backward,
                          uint32_t *ret_position)
 {

@@ -10,7 +10,12 @@
  * Other numbers are varints, and `keys` and `acks` begin with their lengths. Compaction *empties* a
  * settled prepare, to remove its content. The record then stores the value that the log's hash
  * chain had after it, which can't be computed any more. The readers check bounds and ranges, but
- * not the CRC. */
+ * not the CRC.
+ *
+ * `position` is the prepare's place in the global order of events. The transaction is committed if
+ * `commit_event` is stored, which must happen at or below the position `deadline`. A prepare that
+ * is open for longer than `allowance_ms` is overdue. `events_in_all` counts the events in all
+ * buckets. */
 #include "bucketd/core/log/prepare.h"
 
 #include "bucketd/core/log/event.h"
@@ -133,6 +138,8 @@ static struct varint_reader body_of(struct span record, enum entry_kind kind)
     return at;
 }
 
+/* Returns the most bytes that settling this prepare adds to the log, which reserves that much disk
+ * space meanwhile. */
 uint64_t prepare_settle_bound(const struct prepare *prepare)
 {
     const uint64_t batches = 1024; /* batch headers, the settled entry, a bound and a new term */

@@ -3,9 +3,10 @@
  * commit takes items from the front, and a truncation of the log (`cut`) drops them from the back.
  *
  * Items lie back to back in one buffer: a struct frame, then two byte strings of the owner, `head`
- * and `body`. Taking an item only advances the offset `taken`, so its views stay valid. The rest is
- * moved to the front once more than half is taken, which keeps the amortised cost constant. An
- * empty queue keeps at most KEEP_BYTES of memory. */
+ * and `body`. Taking an item only advances the offset `taken`, so its views stay valid until the
+ * next push, or the next take that finds nothing. Such a take moves the rest to the front if more
+ * than half is taken, which keeps the amortised cost constant. If that empties the queue, it keeps
+ * at most KEEP_BYTES of memory. A cut frees nothing. */
 #include "bucketd/core/log/uncommitted.h"
 
 #define KEEP_BYTES (1U << 20)

@@ -9,7 +9,11 @@
  *
  * There are no tokens to save up. A piece is charged after it has ended, by moving the due time of
  * its class to the piece's start plus its bytes at the current rate. An idle bucket thus earns no
- * burst. */
+ * burst.
+ *
+ * A backlog counts segments of the log: `uncovered` ones wait for their first merge, and `overdue`
+ * is how far a large merge is behind its schedule. The merges are reported as *behind* once some
+ * class has had BEHIND_SEGMENTS uncovered for BEHIND_NS, until all have fewer than half as many. */
 #include "bucketd/core/merges/pace.h"
 
 #include "bucketd/core/env.h"
@@ -99,7 +103,7 @@ void merge_pace_set_share(struct merge_pace *pace, struct merge_share share)
         pace->share = share;
 }
 
-/* Returns the next wanted time. */
+/* Updates `is_behind`. Returns when it will become true, or UINT64_MAX. */
 static uint64_t watch_backlog(struct merge_pace *pace, uint64_t now_ns)
 {
     if (first_with(pace, pace->is_behind ? BEHIND_SEGMENTS / 2 : BEHIND_SEGMENTS) == MERGE_CLASSES)

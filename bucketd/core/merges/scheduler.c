@@ -15,7 +15,12 @@
  *   2. It lets the owner end merges and forget dropped files.
  *   3. If no job runs, it starts the most urgent one that is due.
  *   4. If no job runs even then, and the log has asked for room, it tells the log that this was
- *      made. */
+ *      made.
+ *
+ * A kind's `plan` and `done` run in the bucket's thread, and its `run` in another. `plan` returns
+ * ERR_OK if there is a job, ERR_FULL without disk space for it, and ERR_CHANGED to be asked again
+ * at once. `done` returns the bytes that count towards the rate. `owes_room` says that the log
+ * waits for step 4. */
 #include "bucketd/core/merges/scheduler.h"
 
 #include <inttypes.h>
@@ -124,7 +129,7 @@ bool scheduler_make_room(struct scheduler *scheduler)
     return scheduler->owes_room;
 }
 
-/* --- decisions; each of these functions returns the next wanted time --- */
+/* --- decisions; each of these functions returns when it needs the next turn --- */
 
 static uint64_t start_next(struct scheduler *scheduler, uint64_t now_ns, bool may_merge)
 {

@@ -2,8 +2,9 @@
  * a fixed number of frames, which a hash table with linear probing finds by segment and block. When
  * no frame is free, a clock hand evicts the next one without a recent hit.
  *
- * A bitmap of *marks* follows each block's bytes. A mark says that the event beginning there needs
- * no checksum test: it was verified, or this process wrote it (cache_extend).
+ * A bitmap of *marks* follows each block's bytes, one bit for each CACHE_MARK_UNIT of them. A mark
+ * says that the event beginning there needs no checksum test: it was verified, or this process
+ * wrote it (cache_extend).
  *
  * Invariants:
  * - A frame is in the table exactly while it has bytes, and the table is at most half full.
@@ -92,6 +93,8 @@ struct span cache_look(struct cache *cache, uint64_t segment, uint64_t block, ui
     return span_of(frame->bytes, frame->known);
 }
 
+/* Returns a counter of the calls that may free or replace bytes. Readers drop their pointers into
+ * the cache when it has risen. */
 uint64_t cache_changes(const struct cache *cache)
 {
     return cache->changes;
@@ -119,6 +122,8 @@ void cache_put(struct cache *cache, uint64_t segment, uint64_t block, const void
         fill(frame, 0, bytes, len);
 }
 
+/* Adds bytes that this process has appended to the log. A block takes them only if they begin it,
+ * or directly follow its known bytes. */
 void cache_extend(struct cache *cache, uint64_t segment, uint64_t offset, const void *bytes,
                   size_t len)
 {

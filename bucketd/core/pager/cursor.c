@@ -36,6 +36,8 @@ void cursor_release(struct page_cursor *cursor)
     buf_release(&cursor->assembled);
 }
 
+/* Looks up the places of the reader's next records in advance, so that their misses in the CPU's
+ * cache overlap. */
 void cursor_expect(struct pager *pager, struct page_cursor *cursor, uint64_t segment,
                    const uint32_t *offsets, unsigned count)
 {
@@ -52,6 +54,8 @@ void cursor_expect(struct pager *pager, struct page_cursor *cursor, uint64_t seg
     }
 }
 
+/* Returns the cached bytes from the offset on, but only if the record there has passed its checksum
+ * before. Otherwise the span is empty. */
 struct span cursor_move(struct pager *pager, struct page_cursor *cursor, uint64_t segment,
                         uint64_t offset)
 {
@@ -156,6 +160,8 @@ static const uint8_t *in_cache(struct pager *pager, struct page_cursor *cursor, 
     return cursor->assembled.ptr;
 }
 
+/* The planner refuses bytes beyond the segment's durable end. An address there counts as
+ * corrupt. */
 static enum err read_window(struct pager *pager, struct page_cursor *cursor, size_t len,
                             struct page_planner *planner)
 {

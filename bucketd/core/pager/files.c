@@ -2,9 +2,9 @@
  * thread. Only that thread uses the table. A path's hash picks a set of WAYS entries. A path that
  * isn't in its set replaces the least recently used entry there.
  *
- * A handle that is lent to a job is never closed or replaced. If its file is closed meanwhile
- * (files_close), as after a replacement, the entry only loses its path, so that no lookup finds it,
- * and the last job's return closes it. */
+ * A job is a read in another thread. A handle that is lent to one is never closed or replaced. If
+ * its file is closed meanwhile (files_close), as after a replacement, the entry only loses its
+ * path, so that no lookup finds it, and the last job's return closes it. */
 #include "bucketd/core/pager/files.h"
 
 #include <stdlib.h>
@@ -12,7 +12,7 @@
 
 #include "common/assert.h"
 
-/* Enough for the data and the runs of a bucket with a quarter of a billion events. */
+/* Enough for the segments and the sorted runs of a bucket with a quarter of a billion events. */
 #define SETS_MAX 256u
 #define WAYS     8u
 
@@ -23,6 +23,9 @@ uint32_t files_room(uint64_t most)
     return (uint32_t)max_u64(min_u64(most / WAYS, SETS_MAX), 1) * WAYS;
 }
 
+/* Returns the path's entry, whose handle is NULL until the caller opens the file. A file has
+ * separate entries for sequential and for random reads, because it is opened differently for
+ * them. */
 struct paged_file *files_find(struct pager *pager, const char *path, bool sequential)
 {
     if (pager->files == NULL) {

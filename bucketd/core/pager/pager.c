@@ -14,9 +14,14 @@
  *   the job touches them while it runs.
  * - No attempt sees bytes of a replaced file: pager_forget raises the epoch, and pager_enter drops
  *   the extents of an older one.
- * - Every work ends: after ROUNDS_MAX jobs without progress, its reads block.
+ * - Every work ends: after ROUNDS_MAX jobs without progress, its reads block. The work itself
+ *   reports progress (pager_progress), which resets `rounds`.
  * - Memory is bounded: the queues stall while too many bytes are being read or wait to be sent.
- *   Work for appends, and work that holds a reply, goes first, so that it can free memory. */
+ *   Work for appends, and work that holds a reply, goes first, so that it can free memory.
+ *
+ * A request needs `len` bytes at `offset`, and asks to read the wider range from..to - 1. It is
+ * `sequential` if it is a large read of a scan. A wait's `held_bytes` are the reply that it has
+ * built so far, and its `link` is the connection for that reply. */
 #include "bucketd/core/pager/pager.h"
 
 #include <stdlib.h>
@@ -141,6 +146,8 @@ void pager_enter(struct pager *pager, struct pager_wait *wait)
         drop_extents(wait, KEEP_NONE);
 }
 
+/* `waits` says that the attempt has missed. `has_followers` says that the work has also read ahead
+ * for other work. */
 void pager_leave(struct pager *pager, bool waits)
 {
     struct pager_wait *wait = pager->attempt;
@@ -162,6 +169,8 @@ void pager_leave(struct pager *pager, bool waits)
     start_jobs(pager);
 }
 
+/* pager_begin_repeated and pager_end_repeated bracket work that each attempt repeats as a whole, so
+ * progress that is reported in between doesn't count. */
 uint32_t pager_begin_repeated(struct pager *pager)
 {
     if (pager->attempt == NULL)

@@ -12,7 +12,8 @@
  * rival's heartbeat (`tick`) shows a committed birth. Both may have acknowledged events, so neither
  * is quarantined: the operator decides.
  *
- * Where neither log has grown, the majority's is the right one (members_disown). */
+ * Where neither log has grown, the majority's is the right one. That is decided elsewhere
+ * (members_disown), where the minority's replicas stop until their logs can be quarantined. */
 #include "bucketd/core/log/history.h"
 #include "bucketd/core/log/segment.h"
 #include "bucketd/core/raft/internal.h"
@@ -72,6 +73,8 @@ static struct lsn find_committed(const struct raft *raft)
     return end;
 }
 
+/* Returns false if the message must be dropped. Any `rival` but RIVAL_NONE shuts the peer out,
+ * until it sends a tick that isn't a rival's. RIVAL_EQUAL means that both logs have grown. */
 bool birth_admit(struct raft *raft, struct peer *peer, const struct msg *msg)
 {
     if (msg->tag == TAG_entries && is_rival(raft, msg->u.entries.birth, msg->u.entries.grown))
@@ -92,7 +95,7 @@ static bool is_rival(const struct raft *raft, uint64_t birth, uint64_t grown)
 static void on_rival_tick(struct raft *raft, struct peer *peer, const struct msg_tick *tick)
 {
     enum rivalry before = peer->rival;
-    peer->tick_ns = raft->env->ops->now_ns(raft->env); /* it stays a peer, and gets ticks */
+    peer->tick_ns = raft->env->ops->now_ns(raft->env); /* A rival stays a peer, and gets ticks. */
     peer->heard_ns = 0;
     peer->rival = RIVAL_ANEW;
     if (tick->commit_idx < LOG_BEGUN_IDX || raft->anew)
@@ -121,6 +124,7 @@ static void stand_still(struct raft *raft, uint32_t rival)
               "directory, and start it again\"",
               rival, raft->config.wal.bucket);
     raft_become_follower(raft, 0);
+    /* The log isn't the group's (`foreign`), and so takes no entries (`damaged`). */
     raft->anew = raft->foreign = raft->damaged = true;
     raft->next_tick_ns = raft->env->ops->now_ns(raft->env);
 }

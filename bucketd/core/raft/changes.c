@@ -11,7 +11,11 @@
  * Only one CONFIG is uncommitted at a time, and only after an entry of the leader's own term is
  * committed (Raft, 4.1, as corrected by its author). It differs from the last one by one voter, so
  * that their majorities share a voter. The exception is the step from one voter to three, which the
- * leader sends only once it is durable on its own disk (members_sendable_idx). */
+ * leader sends only once it is durable on its own disk (members_sendable_idx).
+ *
+ * A peer is `old_copy` if its disk has come back with fewer entries than it had, and
+ * HEALTH_GIVEN_UP if it asks to leave. Its `match` counts only for the disk `match_disk_id`.
+ * `wanted.told` says that the target placement has arrived since this process started. */
 #include "bucketd/core/raft/internal.h"
 
 /* Fewer voters survive no failure, so step 3 never goes below this number. */
@@ -48,6 +52,7 @@ void changes_turn(struct raft *raft, uint64_t now)
         drop_unwanted(raft, now);
 }
 
+/* The leader is *settled* once an entry of its own term is committed. */
 static bool may_change(const struct raft *raft)
 {
     bool settled = raft_is_settled(raft);
@@ -181,7 +186,8 @@ static void take_in(struct raft *raft, const struct peer *const *peers, uint32_t
     if (wal_fits(wal, WAL_CONFIG_BOUND, ROOM_MUST) != ERR_OK)
         return;
     pair_put_writer_first(raft, &voters);
-    /* A new voter's generation is the CONFIG's index, which was never used for these nodes. */
+    /* A voter's generation tells its membership from an earlier one of the same node. A new voter's
+     * is the CONFIG's index, which was never used for these nodes. */
     uint32_t generation = (uint32_t)(wal_last_idx(wal) + 1);
     for (uint32_t i = 0; i < count; i++) {
         voters.list[voters.count++] = (struct wal_voter){

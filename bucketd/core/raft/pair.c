@@ -16,9 +16,9 @@ static bool is_of_two(const struct raft *raft);
 static const struct peer *peer_of(const struct raft *raft, uint32_t node);
 static bool third_waits(const struct raft *raft, const struct peer *peer);
 
-/* Returns the partner if it has surely lost its log: its disk has come back with less than it had
- * (`old_copy`), or it has another disk without a log. Another disk that has entries proves nothing,
- * because it may be this log that is outdated. */
+/* Returns the *partner*, the other of the two voters, if it has surely lost its log: its disk has
+ * come back with less than it had (`old_copy`), or it has another disk without a log. Another disk
+ * that has entries proves nothing, because it may be this log that is outdated. */
 const struct peer *pair_lost_partner(const struct raft *raft)
 {
     const struct wal *wal = raft->log;
@@ -29,6 +29,7 @@ const struct peer *pair_lost_partner(const struct raft *raft)
         return NULL;
     const struct wal_voter *other = &voters->list[voters->list[0].node == raft->config.wal.node];
     const struct peer *peer = peer_of(raft, other->node);
+    /* A `confirmed` peer has echoed a tick of this process, so its report isn't a stale one. */
     if (peer == NULL || other->disk_id == 0 || !peer->confirmed ||
         !peer_is_alive(raft, peer, raft->env->ops->now_ns(raft->env)))
         return NULL;
@@ -45,8 +46,9 @@ void pair_put_writer_first(const struct raft *raft, struct wal_voters *voters)
     voters->list[1] = other;
 }
 
-/* The emptied partner stays empty until it is durable that it has no vote: after a crash before
- * that, this replica must find it empty again. */
+/* Returns the last entry that the leader may send to this peer. A partner that has lost its log
+ * gets none until the CONFIG that takes its vote is durable: after a crash before that, this
+ * replica must find it empty again. */
 uint64_t pair_sendable_idx(const struct raft *raft, const struct peer *peer)
 {
     const struct wal *wal = raft->log;
@@ -87,6 +89,7 @@ static bool third_waits(const struct raft *raft, const struct peer *peer)
     const struct peer *partner = peer_of(raft, second->node);
     if (!joins_two || third->node != peer->node || partner == NULL)
         return false;
+    /* A `boot` of 0 means that no tick of the partner has arrived yet, so it may keep its log. */
     bool keeps_log = partner->boot == 0 || (partner->disk_id == second->disk_id &&
                                             !partner->old_copy && partner->health == HEALTH_WHOLE);
     return keeps_log && (partner->match < idx || partner->match_disk_id != second->disk_id);

@@ -1,8 +1,8 @@
 /* Keeps the table of the nodes that a Raft replica talks to: the voters of its log, the *wanted*
- * nodes (the target placement, which netd sends), and *guests*. A guest is any other node that
- * sends heartbeats (ticks): a leader that this log doesn't name yet, or a replica that is to be
- * removed. It is forgotten when it has been silent for long. Messages of nodes outside the table
- * are dropped.
+ * nodes (the target placement, which the node's network process sends), and *guests*. A guest is
+ * any other node that sends heartbeats (ticks): a leader that this log doesn't name yet, or a
+ * replica that is to be removed. It is forgotten when it has been silent for long. Messages of
+ * nodes outside the table are dropped.
  *
  * If the table is full, a voter, a wanted node or a leader evicts the guest that has been silent
  * longest. */
@@ -25,6 +25,7 @@ void raft_on_wanted(struct raft *raft, const struct msg_wanted *m)
         log_warn(raft->env->log, "wanted.refused", "bytes=%zu", m->nodes.len);
         return;
     }
+    /* `bytes_per_s` limits the copying to new replicas. A new rate ends the current pause. */
     if (wanted.bytes_per_s != raft->wanted.bytes_per_s)
         raft->copy_due_ns = 0;
     raft->wanted = wanted;
@@ -46,6 +47,8 @@ static bool read_wanted(const struct msg_wanted *m, struct wanted *ret_wanted)
     return wanted.count > 0;
 }
 
+/* Returns whether a node's message may be processed. birth_admit refuses a replica whose log was
+ * bootstrapped independently of this one. */
 bool raft_admit(struct raft *raft, uint32_t node, const struct msg *msg)
 {
     if (msg->tag == TAG_tick && !raft_is_alone(raft) &&

@@ -9,7 +9,10 @@
  * A lone writer never waits. Both waits are bounded by the time that rounds spend in queues, which
  * is what the usual round takes beyond the quickest one. The quickest one shows the distance
  * between the nodes, over which several rounds may be on their way. No safety rests on any of this.
- */
+ *
+ * The newest round has the entries after `before_idx`, up to `end_idx`. One round at a time is
+ * timed, from its beginning to its commit: `least_ns` is the minimum, and `usual_ns` a moving
+ * average. */
 #include "bucketd/core/raft/internal.h"
 
 /* No wait is longer than WAIT_NS_MAX. Rule 1 waits at most QUEUED_TIMES the time in queues, plus
@@ -74,6 +77,8 @@ static void begin_round(struct rounds *rounds, uint64_t last_idx, uint64_t now)
     }
 }
 
+/* Runs in each event-loop iteration of a leader. Returns when a waiting round is due, or
+ * UINT64_MAX. */
 uint64_t rounds_turn(struct raft *raft, uint64_t now)
 {
     struct rounds *rounds = &raft->leading.rounds;
@@ -93,6 +98,8 @@ uint64_t rounds_turn(struct raft *raft, uint64_t now)
     return due_ns;
 }
 
+/* Returns true if all unsynced entries wait for the next round, so that the leader postpones its
+ * own sync too. */
 bool raft_gathers(const struct raft *raft)
 {
     const struct rounds *rounds = &raft->leading.rounds;

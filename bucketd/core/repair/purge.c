@@ -1,13 +1,13 @@
 /* Takes erased content out of a corrupt segment that no other replica can repair (a *purge*), in
  * background jobs. The file is copied batch by batch. Intact (*whole*) records are copied, or
- * *emptied* if they are in the `plan` of deleted events. Damaged bytes are copied, and zeroed only
- * where the old index says that they are a deleted event's content. So all else that could be read
- * still can, and the corruption is reported as before. A *mark* is a batch's header. There are
+ * *emptied*: they keep their header, and lose their content. Damaged bytes are copied, and zeroed
+ * only where the old index says that they are a deleted event's content. So all else that could be
+ * read still can, and the corruption is reported as before. A *mark* is a batch's header. There are
  * three passes:
  * 1. PURGE_LOCATES notes each stretch of bytes that is no whole record. The old index then tells
  *    which events lie in those stretches (unreadable.h).
- * 2. PURGE_LOOKS stops at the first byte that would change. If there is none, the purge is
- *    needless.
+ * 2. PURGE_LOOKS stops after the first piece in which a byte would change. If there is none, the
+ *    purge is needless.
  * 3. PURGE_WRITES writes the new file, and builds its index.
  *
  * All passes run the same code, which builds each new batch in memory. Only the last pass writes
@@ -15,7 +15,17 @@
  *
  * An emptied record is shorter, so everything after it moves. A checksum covers the record's
  * offset, and is computed anew for whole records and marks. Damaged bytes get no new checksum, and
- * stay damaged. */
+ * stay damaged.
+ *
+ * Three kinds of whole records are emptied: the deleted events in `plan`, events that the old index
+ * lacks, and *prepares* that aren't in `kept`. A prepare is the first phase of a two-phase commit,
+ * and holds copies of its events, which may be erased. `kept` lists those that are still open, and
+ * so need their content.
+ *
+ * An emptied record stores the log's hash chain after it, which can't be computed without the
+ * content. After damage, that value is wrong for the rest of the batch, which is corrupt anyway.
+ * The error doesn't spread, because each whole mark states the chain before its batch, and keeps
+ * it. */
 #include "bucketd/core/repair/purge.h"
 
 #include <stdlib.h>
@@ -83,6 +93,7 @@ enum err purge_open(const struct purge_task *task, struct disk *disk, struct pur
     return ERR_OK;
 }
 
+/* Works on whole batches, until PIECE_BYTES are read. *ret_bytes counts those read and written. */
 enum err purge_piece(struct purge *purge, enum purge_pass *ret_pass, uint64_t *ret_bytes)
 {
     struct rewrite *rewrite = purge->task.rewrite;
@@ -133,6 +144,8 @@ static enum err end_pass(struct purge *purge)
     if (purge->pass == PURGE_LOCATES) {
         begin_pass(purge, PURGE_LOOKS);
         unreadable_add(&purge->unreadable, purge->limit, UINT64_MAX); /* The file may be cut off. */
+        /* unreadable_name fails unless the index has exactly the whole events and those in the
+         * stretches. */
         return purge->index == NULL ? ERR_OK
                                     : unreadable_name(&purge->unreadable, purge->index,
                                                       task->config, purge->indexed);
@@ -144,8 +157,8 @@ static enum err end_pass(struct purge *purge)
                          purge->index != NULL ? index_new(task->hash_seed, &salt) : NULL);
 }
 
-/* Writes the footer and the index. The new index takes its trims from the old one, because a
- * damaged event may have made some. */
+/* Writes the footer and the index. A *trim* raises a stream's first visible version, `first`. The
+ * new index takes the trims from the old one, because a damaged event may have made some. */
 static enum err finish(struct purge *purge)
 {
     struct rewrite *rewrite = purge->task.rewrite;
@@ -261,8 +274,9 @@ static size_t whole_len(const struct purge *purge, struct span batch, size_t at,
                                                                                             : 0;
 }
 
-/* Copies a whole record, or empties it. An event that the index lacks was cut from the log. It is
- * emptied too, because its append was usually repeated, with the same content. */
+/* Copies a whole record, or empties it. An event that the index lacks was truncated from the log by
+ * Raft, and only its bytes are left. It is emptied too, because its append was usually repeated,
+ * with the same content. */
 static enum err take_record(struct purge *purge, struct span record, uint64_t offset)
 {
     struct buf *out = &purge->out;

@@ -1,5 +1,6 @@
 /* Schedules and drives compaction (*reclaim*), which takes deleted content off this replica's disk.
- * A *round* is one pass, and carries out all deletions that are committed when it begins. Erased
+ * A *round* is one pass, and carries out all deletions that are committed when it begins. A *trim*
+ * hides a stream's oldest events, and an *erasure* demands that content leaves the disk. So erased
  * content must go. Trimmed events go where that frees enough space, or where they may have tags and
  * the round has erasures (`minds_tags`), since an erasure by tag can't find them any more.
  *
@@ -19,7 +20,17 @@
  *   (`terms`) have lost the same content. A trimmed event that left its segment first could never
  *   be found in them again.
  * - A round is recorded only if no segment has failed. After a failure it still goes through the
- *   other segments, and the next round plans the whole log. */
+ *   other segments, and the next round plans the whole log.
+ *
+ * `goal` is what NOTE will record, and `done` what the last round has. In both, `idx` is the entry
+ * up to which erasures are carried out, and no segment below `uncut` has hidden copies of events.
+ * Those are entries that Raft has truncated (*cut*), and *prepares*, the first phase of two-phase
+ * commits. A round with erasures removes them (`minds_cuts`), except for open prepares.
+ *
+ * A round without erasures *goes back* before it rewrites a segment: it first empties the settled
+ * prepares that lead up to it, from the segment `back_from` to `back_end`. Otherwise a trimmed
+ * event would survive in its prepare, where no erasure finds it. Below `clear`, that is done
+ * already. */
 #include "bucketd/core/repair/reclaim.h"
 
 #include <inttypes.h>
@@ -106,12 +117,17 @@ void reclaim_release(struct reclaim *reclaim)
     buf_release(&reclaim->open);
 }
 
+/* After a start or a repair, the pending work is unknown. `rises` counts the trims that the last
+ * round has seen, so UINT64_MAX makes the next one search for them. */
 void reclaim_look_soon(struct reclaim *reclaim, uint64_t now)
 {
     reclaim->due_ns = min_u64(reclaim->due_ns, soon(reclaim, now));
     reclaim->rises = UINT64_MAX;
 }
 
+/* Runs in each event-loop iteration, and returns when it needs the next one. `gives_way` ends the
+ * round, for a repair or a log that takes no entries. deletions->newer counts the logged deletions
+ * since the last round began. */
 uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
 {
     const struct deletions *deletions = reclaim->config.deletions;
@@ -359,7 +375,8 @@ static void plan(struct reclaim *reclaim, uint64_t now)
     }
 }
 
-/* find_scope and plan_some fail only with the pager's ERR_AGAIN. */
+/* find_scope and plan_some fail only with ERR_AGAIN: an index page must come from the disk, and the
+ * step is repeated then. */
 static enum err find_scope(struct reclaim *reclaim)
 {
     struct segments *segments = reclaim->config.segments;
@@ -406,9 +423,10 @@ static enum err plan_some(struct reclaim *reclaim)
     return ERR_OK;
 }
 
-/* A run that was put back from a copy of the directory may have trimmed events that its segment
- * has lost since. The round's stamp would vouch for that run, so the first round after a start that
- * promises the end of trimmed events with tags also takes those from the runs. */
+/* A run that was put back from a copy of the directory may have trimmed events that its segment has
+ * lost since. The round's *stamp*, which NOTE writes into the runs to show that they don't predate
+ * it, would vouch for that run, so the first round after a start that promises the end of trimmed
+ * events with tags also takes those from the runs. */
 static bool must_leave_runs(const struct reclaim *reclaim)
 {
     const bool doubts_runs = reclaim->minds_tags && !reclaim->trusts_runs;
@@ -550,6 +568,8 @@ static void work(struct job *job, struct disk *disk)
         segment_compaction_release(&reclaim->compaction);
         reclaim->err = rewrite_remove(disk);
     } else {
+        /* Quarantined logs may have erased content too. They go only if this replica is intact, and
+         * the round fails otherwise. */
         reclaim->err = reclaim->erases ? aside_remove_logs(disk, reclaim->is_whole) : ERR_OK;
         if (reclaim->err == ERR_OK)
             reclaim->err = rewrite_remove(disk); /* An earlier try may have failed. */

@@ -8,7 +8,11 @@
  * trims, which the stream's newest segment and the table of deletions tell. The single versions are
  * then looked up one by one, so that the caller can rest between them.
  *
- * When in doubt, an event doesn't count as trimmed. That only keeps content longer. */
+ * When in doubt, an event doesn't count as trimmed. That only keeps content longer.
+ *
+ * An erasure demands that content goes, while a trim only hides a stream's oldest events. `waiting`
+ * has the erasures that no round has carried out. ERR_AGAIN means that an index page must come from
+ * the disk, and the call is repeated then. */
 #include "bucketd/core/repair/reclaim_plan.h"
 
 #include "proto/deletion.h"
@@ -37,8 +41,9 @@ bool reclaim_plan_next_version(struct reclaim *reclaim)
 
 enum err reclaim_plan_next_stream(struct reclaim *reclaim)
 {
-    /* A segment that is revisited for its prepares keeps its own trimmed events. Emptying those
-     * would need their prepares gone, and so on to the log's start. */
+    /* While `back_end` is set, the round revisits earlier segments only to empty their prepares,
+     * the copies of events from two-phase commits. Such a segment keeps its own trimmed events.
+     * Emptying those would need their prepares gone, and so on to the log's start. */
     if (reclaim->back_end > 0 || !scope_has(&reclaim->scope, reclaim->cursor.segment))
         return ERR_NOTFOUND;
     const enum err err = segments_next_stream(reclaim->config.segments, &reclaim->cursor);
@@ -88,6 +93,7 @@ static enum err plan_stream(struct reclaim *reclaim)
     below = min_u64(below, end);
     if (below > from && erased <= from && sample_versions(reclaim, below - from) == ERR_AGAIN)
         return ERR_AGAIN;
+    /* The stream `$deletions` logs the deletions, and nobody can delete its own events. */
     if (is_deletions(&cursor->stream.partition_key, name))
         compaction->records += cursor->stream.count;
     if (below > from) {

@@ -5,8 +5,8 @@
  * The sample is stratified: it has one random event out of each *stride* of offered events. When it
  * is full, it keeps a random one of each pair, and the stride doubles. It names the next event that
  * it wants in advance, so the owner looks up only those offsets. The estimate reads the header of
- * each sampled record, skips those that are emptied already, and multiplies the sum of the lengths
- * by the stride. */
+ * each sampled record, skips those that an earlier compaction has *emptied* of their content, and
+ * multiplies the sum of the lengths by the stride. */
 #include "bucketd/core/repair/sample.h"
 
 #include <xxhash.h>
@@ -22,6 +22,8 @@ static uint64_t draw(const struct sample *sample, uint64_t number)
     return XXH3_64bits_withSeed(&number, sizeof number, sample->seed + sample->doublings);
 }
 
+/* Adds the offset of the event that was wanted. `wanted` then is the next one's number among all
+ * offered events. */
 void sample_add(struct sample *sample, uint32_t offset)
 {
     sample->offsets[sample->count++] = offset;

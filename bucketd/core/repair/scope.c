@@ -10,7 +10,10 @@
  * Each call makes one index lookup, so that the bucket's thread can rest between them. The scope
  * changes only after a lookup has succeeded, so one that must wait for the disk (ERR_AGAIN) is
  * repeated. The scope is never too small: too many streams, a corrupt segment (`holed`) or any
- * other failure zeroes it, which makes it the whole log. */
+ * other failure zeroes it, which makes it the whole log.
+ *
+ * A trim raises a stream's `first` version, and is indexed in the segment that has its log entry.
+ * The trimmed events themselves may lie in any older segment. */
 #include "bucketd/core/repair/scope.h"
 
 #define NEWEST UINT64_MAX

@@ -14,7 +14,11 @@
  * had with its content. finish checks that the new file ends with the old file's chain.
  *
  * If the file turns out to be corrupt and is the only copy, a *purge* (purge.h) takes over, which
- * copies the corrupt bytes along. */
+ * copies the corrupt bytes along.
+ *
+ * A trim only hides events, so they go when that pays. An erasure (`has_erased`) demands that they
+ * go, however few they are. Settled prepares and cuts matter because they hold copies of events.
+ * `kept` lists the prepares that are still open, and keep their content. */
 #include "bucketd/core/repair/segment_compaction.h"
 
 #include "bucketd/core/log/event.h"
@@ -128,6 +132,8 @@ static enum err open_old(struct segment_compaction *compaction, struct disk *dis
     }
     compaction->start.segment = compaction->segment;
     compaction->start.disk_id = compaction->disk_id;
+    /* An *edition* is a version of the file. The next one stays in the old one's family, which
+     * tells the sorted runs (derived copies of segments) that they are still valid. */
     compaction->start.edition =
         front.header_bad ? compaction->edition
                          : run_next_edition(front.header.edition, (uint32_t)compaction->edition);
@@ -139,6 +145,7 @@ static enum err open_old(struct segment_compaction *compaction, struct disk *dis
         return ERR_CORRUPT;
 
     const struct segment_footer *footer = &front.footer;
+    /* The footer's `cuts` says whether the file has cuts or prepares: none, some, or unknown. */
     const bool may_have_cuts = compaction->minds_cuts && footer->cuts != CUTS_NONE;
     if ((compaction->minds_tags && has_new_trims(compaction, &front)) ||
         is_worthwhile(compaction, disk) ||
@@ -160,7 +167,8 @@ static bool has_new_trims(const struct segment_compaction *compaction,
 }
 
 /* Whether the plan takes half of the clients' events that have content, or half of the file's
- * bytes. An event that stays is thus copied only a few times, however many rounds there are. */
+ * bytes. An event that stays is thus copied only a few times, however many compactions there are.
+ * `records` counts the events that log deletions, which aren't the clients'. */
 static bool is_worthwhile(const struct segment_compaction *compaction, struct disk *disk)
 {
     const struct segment_footer *footer = &compaction->footer;

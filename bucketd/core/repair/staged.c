@@ -63,6 +63,7 @@ enum err staged_exchange(struct disk *disk, uint64_t segment, bool has_terms)
     return err;
 }
 
+/* Finishes or undoes an interrupted exchange in the segments below `end`, at a start. */
 enum err staged_recover(struct disk *disk, uint64_t end)
 {
     char path[PATH_BYTES];
@@ -96,7 +97,7 @@ enum err staged_remove_index(struct disk *disk, const char *dir)
 {
     char path[64];
     enum err err = ERR_OK;
-    /* Names and tags of events may be erased, too. */
+    /* The indexes of event types and of tags may have erased content, too. */
     const char *const others[] = {INDEX_NAMES_FILE, INDEX_NAMES_FILE ".new", INDEX_TERMS_FILE,
                                   INDEX_TERMS_FILE ".new"};
     for (unsigned i = 0; i < INDEX_FILES + sizeof others / sizeof *others && err == ERR_OK; i++) {

@@ -21,11 +21,11 @@
 struct found {
     struct runs *runs;
     bool are_wanted, has_copies;
-    size_t names;      /* This counts the files of runs in the directory. */
+    size_t names;      /* the number of runs' files in the directory */
     struct buf pieces; /* Each is a struct run with files that follow each other. */
 };
 
-/* This says which hashes a piece must have, and how far it may reach. */
+/* The hashes that a piece must have, and how far it may reach. */
 struct need {
     uint64_t from, to_max;
     uint64_t hash_from;
@@ -39,6 +39,8 @@ static bool sum_families(struct segments *segments, const struct run *run, uint3
 static void take_chain(struct found *found);
 static struct run *find_widest(const struct found *found, struct need need);
 
+/* Returns true if the directory may have leftovers. `has_copies` selects runs with copies of
+ * events, as opposed to runs with only their addresses, which have no content to guard. */
 bool runs_open(struct runs *runs, bool are_wanted, bool has_copies)
 {
     struct disk *disk = runs->segments->config.env->disk;
@@ -114,8 +116,9 @@ static bool fits(const struct found *found, const struct run_file *file)
            has_chain(segments, header);
 }
 
-/* A single node's run may be the only copy of a lost segment's events, which `restore
- * --accept-loss` takes from there. So a segment that can't be read is no reason to drop a run. */
+/* In a bucket without other replicas, a run may be the only copy of a lost segment's events, which
+ * `restore --accept-loss` takes from there. So a segment that can't be read is no reason to drop a
+ * run. */
 static bool keeps_unproven(const struct segments *segments)
 {
     return !wal_config_replicated(wal_settings(segments->config.wal));
@@ -128,7 +131,9 @@ static bool has_chain(const struct segments *segments, const struct run_header *
     return err == ERR_OK ? chain == header->chain : err != ERR_IO && keeps_unproven(segments);
 }
 
-/* Each file has the sum of its segments' families at the time when it was written. */
+/* A segment's *edition* is the version of its file, and editions that the runs may trust share a
+ * *family*. Each run's file has the sum of its segments' families at the time when it was
+ * written. */
 void runs_check_families(struct runs *runs)
 {
     for (uint32_t i = 0; i < runs_any_count(runs); i++) {
@@ -168,6 +173,8 @@ static struct run take(struct run *piece)
     return run;
 }
 
+/* Steps 3 and 4. runs_end is the end of the complete runs taken so far, and runs_merged_end that of
+ * the newest unfinished merge. */
 static void take_chain(struct found *found)
 {
     struct runs *runs = found->runs;

@@ -8,8 +8,9 @@
  * A slot never moves, so the directory stays valid. A torn write fails the slot's checksum, and the
  * run is then rebuilt.
  *
- * When all erasures are done, run_erase_stamp writes a new *stamp* into the files' headers. A start
- * drops a file with an older stamp, such as one that was put back from a copy of the directory. */
+ * When all erasures are done, run_erase_stamp writes a new *stamp* into the files' headers. The
+ * stamp rises with each compaction that erases. A start drops a file with an older stamp, such as
+ * one that was put back from a copy of the directory. */
 #include "bucketd/core/runs/erase.h"
 
 #include "bucketd/core/log/event.h"
@@ -189,10 +190,12 @@ static enum err empty_items(struct erasing *erasing, struct slice *slice)
     if (err != ERR_OK)
         return err;
     const uint8_t *item = slice->stored.ptr;
+    /* An earlier try may have dropped the items (step 2), without reaching the disk. */
     erasing->is_concerned |= slice->count == 0;
     for (uint64_t version = slice->next - slice->count; version < slice->next; version++) {
         const size_t len = slice_item_len(item);
         struct event_read event;
+        /* An address begins with 0, and has no content. A copy begins with its length. */
         if (load_u32(item) == 0 ||
             !erasures_have(&erasing->batch->set, slice->partition, slice->name, version)) {
             buf_append(kept, item, len);

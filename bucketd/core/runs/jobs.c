@@ -7,9 +7,11 @@
  *   merge   writes a piece of a new run (an *output*), from runs and from new segments
  *   check   reads a piece of a run, to find corruption
  *
- * A job only reads the list of the runs. Its result changes that list afterwards, in the bucket's
- * thread. A run that is corrupt or outdated is first made *void*: lookups stop using runs at once,
- * and give_way drops it, with all later runs, when no job runs. Merges then rebuild them. */
+ * The setting `content` says what runs have: copies of events, only their addresses, or nothing,
+ * which turns them off. A job only reads the list of the runs. Its result changes that list
+ * afterwards, in the bucket's thread. A run that is corrupt or outdated is first made *void*:
+ * lookups stop using runs at once, and give_way drops it, with all later runs, when no job runs.
+ * Merges then rebuild them. */
 #include "bucketd/core/runs/jobs.h"
 
 #include <inttypes.h>
@@ -20,7 +22,8 @@
 #define PIECE_BYTES       (256U << 10)
 #define CHECK_PIECE_BYTES (4U << 20)
 #define BATCH_ERASURES    256U
-/* A compaction drops the runs once trimming in place has cost more than rebuilding them, which
+/* A compaction erases from all runs (RUNS_ANY_SEGMENT), and takes out trimmed events segment by
+ * segment. It drops the runs once such trimming in place has cost more than rebuilding them, which
  * reads and writes their size (REBUILD_COST). It allows a file's size divided by SMALL_PART on top,
  * since a rebuild never pays for less. */
 #define REBUILD_COST 2U
@@ -134,6 +137,7 @@ void run_jobs_on_repaired(struct run_jobs *jobs, uint64_t segment)
         runs_on_outdated(jobs->config.runs, segment);
 }
 
+/* Hashes have 32 bits, so the hash that a merge has reached gives its percentage. */
 struct merge_progress run_jobs_progress(const struct run_jobs *jobs)
 {
     const struct runs *runs = jobs->config.runs;
@@ -294,7 +298,8 @@ static uint64_t count_mergeable(const struct runs *runs)
 static enum err choose_merge(struct runs *runs)
 {
     const uint64_t log_bytes = wal_written_bytes(runs->segments->config.wal);
-    /* A log that has lost data is smaller, too, and then the runs may have the only copy of it. */
+    /* Runs with a quarter more bytes than the log keep trimmed events, and are *bloated*. A log
+     * that has lost data is smaller, too, and then the runs may have the only copy of it. */
     const bool are_bloated =
         runs->copied_bytes > log_bytes + log_bytes / 4 && !runs->segments->lacks_data;
     const struct merge_candidates log = {count_mergeable(runs), are_bloated};
@@ -319,6 +324,7 @@ static bool has_room(const struct run_jobs *jobs)
     const uint64_t log_bytes = wal_written_bytes(runs->segments->config.wal);
     uint64_t wanted = jobs->merge != NULL ? reserve + reserve / 4 : 2 * reserve;
     if (jobs->merge == NULL && !runs_have_files(runs))
+        /* Runs of addresses are estimated at an eighth of the log. */
         wanted += jobs->config.content == RUN_CONTENT_EVENTS ? log_bytes : log_bytes / 8;
     return scheduler_has_room(&jobs->scheduler, wanted);
 }

@@ -16,7 +16,7 @@
 
 #include "common/assert.h"
 
-/* This holds a stream on its way to the output. Its memory is reused for the next one. */
+/* A stream on its way to the output. Its memory is reused for the next one. */
 struct joined {
     struct slice slice; /* Its spans are set only when it is written. */
     uint8_t name[STREAM_ID_LEN_MAX];
@@ -48,6 +48,9 @@ static uint64_t bytes_read(const struct run_merge *merge)
     return bytes;
 }
 
+/* Begins the next file of the newest *output*, an unfinished run over the segments from..to - 1.
+ * The file goes on at the hash where the last one has ended. The header's `stamp`, and its
+ * `families` (begin), let a start notice that the segments have lost content since. */
 struct run_merge *run_merge_new(const struct runs *runs, const struct run_settings *settings)
 {
     const struct segments *segments = runs->segments;
@@ -125,8 +128,9 @@ enum err run_merge_piece(struct run_merge *merge, struct disk *disk, uint64_t by
     return run_writer_flush(&merge->writer);
 }
 
-/* If the next segment has lost its checkpoint, the header's hash chain, which ties the file to this
- * log, stays 0. A start that can read the real one drops the file. */
+/* The header gets the log's hash chain at the run's end, which ties the file to this log. It comes
+ * from the next segment's checkpoint, and stays 0 if that is lost. A start that can read the real
+ * one drops the file. */
 static enum err begin(struct run_merge *merge, struct disk *disk)
 {
     struct run_header *header = &merge->writer.header;

@@ -1,8 +1,9 @@
 /* Chooses the next merge of a bucket's sorted runs, which are derived copies of consecutive
  * segments, as in an LSM tree. It looks mainly at each run's *width*, the number of its segments.
- * Wide runs are leveled, and narrow ones are merged in tiers. A *small* merge covers new segments,
- * and a large one has only runs as inputs. An *output* is an unfinished merge. The policy is asked
- * before each file, and takes the first rule that applies:
+ * Wide runs are leveled: they are merged until each is at least RUN_RATIO times as wide as the
+ * next. Narrow ones are merged in tiers, several of similar width at once. A *small* merge covers
+ * new segments, and a large one has only runs as inputs. An *output* is an unfinished merge. The
+ * policy is asked before each file, and takes the first rule that applies:
  *
  * 1. A small merge that has begun is finished.
  * 2. If the runs are *bloated* with trimmed events, all are merged. A single one is rebuilt.
@@ -13,7 +14,11 @@
  *
  * Every merge ends with the newest run, or with the new segments. `widen` then moves its start back
  * over older runs for as long as count_due finds them too narrow for their place. No merge reaches
- * into an unfinished one (first_free_run), so outputs never overlap. */
+ * into an unfinished one (first_free_run), so outputs never overlap.
+ *
+ * `log.segments` counts the sealed segments that no run covers yet. A choice is a range of
+ * segments, from..to - 1. runs_end is the end of the complete runs, and runs_merged_segments the
+ * number of new segments in an unfinished small merge. */
 #include "bucketd/core/runs/policy.h"
 
 /* This many uncovered segments start a merge, and each run is RUN_RATIO times as wide as the next.
@@ -79,6 +84,8 @@ struct merge_choice merge_policy_choose(const struct runs *runs, struct merge_ca
     return choice.action == MERGE_BEGIN ? choice : otherwise;
 }
 
+/* Returns by how many segments the log has outgrown the schedule of an unfinished merge. The hash
+ * that a merge has reached tells which part of it is done. */
 uint64_t merge_policy_overdue(const struct runs *runs, uint64_t sealed)
 {
     uint64_t overdue = 0;

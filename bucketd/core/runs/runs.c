@@ -18,7 +18,8 @@
 
 #include "common/assert.h"
 
-/* A stale address costs about as much as merging this many items. */
+/* A stale address costs about as much as merging this many items. The sum is checked after each
+ * VOID_READS_MIN of them. */
 #define VOID_READ_ITEMS 4U
 #define VOID_READS_MIN  1024U
 #define KEPT_BYTES_MAX  (256U << 10)
@@ -95,6 +96,10 @@ void runs_begin_search(struct runs *runs, struct run_search *search, uint32_t pa
     search->covered = search->left = (uint32_t)end;
 }
 
+/* Finds the stream's newest slice that begins at or below `version`. ERR_AGAIN: a read must wait
+ * for the disk. Unless only the newest slice is wanted (UINT64_MAX), the walk then goes on, so that
+ * all reads share one round trip. ERR_CHANGED: a run is corrupt, and the caller uses the
+ * segments. */
 enum err runs_search(struct runs *runs, struct run_search *search, uint64_t version,
                      const struct run_hit **ret_hit)
 {
@@ -197,6 +202,8 @@ enum err runs_unpack(struct runs *runs, struct run_search *search, const struct 
         (void *)buf_extend(&search->addresses, slice.count * sizeof *addresses);
     for (uint32_t i = 0, at = 0; i < slice.count; i++) {
         memcpy(&addresses[i], search->items.ptr + at, sizeof *addresses);
+        /* An address begins with 0, and gives an offset in its segment. A copy begins with its
+         * length, and gets its offset in `items`. */
         offsets[i] = addresses[i].zero == 0 ? addresses[i].offset : at;
         at += (uint32_t)slice_item_len(search->items.ptr + at);
     }
@@ -235,6 +242,8 @@ enum err runs_find_stream(struct runs *runs, uint32_t partition, struct span str
     return err;
 }
 
+/* Counts a read that has met a stale address, whose segment was rewritten since. The run is rebuilt
+ * once such reads have cost as much as that. */
 void runs_on_void_address(struct runs *runs, struct run *run)
 {
     if (++run->void_reads % VOID_READS_MIN != 0)
@@ -266,6 +275,7 @@ void run_log_outdated(const struct runs *runs, uint64_t from, uint64_t to)
 
 void runs_on_damage(struct runs *runs, const struct run *run, enum err err)
 {
+    /* While an erasure rewrites slots in place, a read may meet half of one. That is no damage. */
     if (runs->is_rewritten || runs->void_from <= run->from)
         return;
     log_warn(runs->segments->config.env->log, "run.damaged",

@@ -26,7 +26,7 @@
 #define LZ4_MATCH_MIN      4
 #define LZ4_LENGTH_GOES_ON 15
 
-/* These are the lengths of an lz4 block without its last sequence. */
+/* The lengths of an lz4 block without its last sequence. */
 struct lz4_prefix {
     int stored_len, plain_len;
 };
@@ -117,6 +117,8 @@ void slice_compress(struct slice *slice, struct span known, char block[static SL
         slice->stored = span_of(block, (size_t)kept.stored_len + (size_t)added);
 }
 
+/* A nil partition key, which stands for the one that follows from the stream's name, isn't stored.
+ * The lowest bit of the first number tells that. */
 void slice_write(struct buf *out, const struct slice *slice)
 {
     const bool has_key = !uuid_is_nil(&slice->partition_key);
@@ -137,6 +139,8 @@ void slice_write(struct buf *out, const struct slice *slice)
     buf_append_span(out, stored);
 }
 
+/* An item is a struct run_address, which begins with 0, or a copy, which begins with its length. No
+ * copy is shorter than an address. */
 static bool are_whole(struct span items, uint32_t count)
 {
     for (; count > 0; count--) {

@@ -1,7 +1,7 @@
 /* Reads a sealed segment as an input of a merge into a sorted run, in a background job. It delivers
  * a *slice* for each stream: the stream's state, and an *item* for each of its newest untrimmed
- * events, which is a copy or an address. It works in batches of bounded memory. For each batch,
- * it:
+ * events, which is a copy or an address. A slice has at most SLICE_ITEMS_MAX of them, and only
+ * addresses unless `copies` is set. It works in batches of bounded memory. For each batch, it:
  *   1. lists the next streams of the segment's index, until their events would fill its memory;
  *   2. sorts those events by their offsets, and copies them in large sequential reads;
  *   3. hands out the streams in the index's order, which is that of their hashes.
@@ -207,6 +207,8 @@ static enum err copy_events(struct sorter *sorter, struct disk *disk, struct fil
     return done == count ? ERR_OK : ERR_AGAIN;
 }
 
+/* Verifies the record's CRC, and then replaces that by its length. An address begins with 0
+ * instead, which tells the two kinds of items apart. */
 static void copy_event(struct sorter *sorter, uint32_t base, struct sorted_event *event,
                        struct span bytes)
 {

@@ -41,6 +41,8 @@ void run_writer_release(struct run_writer *writer)
     *writer = (struct run_writer){0};
 }
 
+/* Adds an unpacked slice, with the newest untrimmed items that fit. `known` is an lz4 block of its
+ * first items, or empty. It is reused only if no item was dropped. */
 enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct slice slice,
                         struct span known, bool compresses)
 {
@@ -137,6 +139,8 @@ static void end_slot(struct run_writer *writer)
     writer->slot_at = writer->out.len;
 }
 
+/* Each page also has the entry after its last, whose offset ends its last slot. The pages' first
+ * hashes follow the pages, as the directory's upper level. */
 static void add_directory(struct run_writer *writer, struct buf *first_hashes)
 {
     struct buf *out = &writer->out;

@@ -1,11 +1,15 @@
-/* The source of all events of a bucket, the last stored one first (backwards.h). It serves searches
- * through all events. A *source* is an iterator that tells a reader where the next event lies. This
- * one's number is the address of its current event, segment << 32 | offset, and only falls.
+/* The source of all events of a bucket, the last stored one first. It serves searches through all
+ * events. A *source* is an iterator that tells a reader where the next event lies. This one's
+ * number is the address of its current event, segment << 32 | offset, and only falls.
  *
  * The catalog divides the log into *parts*: segments, or the intact stretches of a corrupt one. The
  * source takes the parts from the last to the first. Within a part, it merges the partitions' lists
  * of offsets in descending order (merged.h). So it yields each indexed event once, and nothing of a
- * corrupt stretch. */
+ * corrupt stretch.
+ *
+ * `cursor.i` is the current part. ERR_AGAIN means that a read must wait for the disk, and
+ * ERR_CHANGED that an index was rebuilt, which may renumber the parts. The source doesn't test for
+ * commits: its caller starts it at a committed event. */
 #include "bucketd/core/scan/backwards.h"
 
 #include "bucketd/core/scan/fetch.h"
@@ -81,6 +85,8 @@ static enum err read_event(struct scans *scans, struct fetcher *fetcher, struct 
     return err;
 }
 
+/* Skips the stretch of the file in which the index of event types (names) shows none of these.
+ * ERR_NOTFOUND: the current event must be read. */
 static enum err skip_to_names(struct scans *scans, struct source *source, const struct span *names,
                               uint32_t name_count, uint32_t *ret_ways)
 {

@@ -12,7 +12,8 @@
  * page or filter without the hash, and never by what an offset leads to.
  *
  * The catalog lists the log as *parts*. A part is a whole segment, unless corruption has split one.
- * Tables are used only while none is split, so their segment numbers are also indexes of parts. */
+ * Tables are used only while none is split, so their segment numbers are also indexes of parts.
+ * `holed` says that one is. The parts below query.from are known not to have the id. */
 #include "bucketd/core/scan/by_id.h"
 
 #include "bucketd/core/index/format.h"
@@ -76,6 +77,7 @@ static enum err search_table(struct id_search *search, struct lookup_table *tabl
     const uint64_t hash = index_hash_event(index_file_seed(&scans->salt), search->query.event_id);
     struct table_hit hit;
     enum err err = tables_seek(scans->ids, table, hash, search->left - 1, true, &hit);
+    /* The table was unreadable and is dropped, so the next round asks its segments. */
     if (err == ERR_CHANGED)
         return ERR_NOTFOUND;
     if (err != ERR_OK || hit.segment < search->query.from) {
@@ -99,6 +101,7 @@ static enum err try_offsets(struct id_search *search, const struct table_hit *hi
 {
     if (hit->count == 0)
         return ERR_NOTFOUND;
+    /* A segment's *edition* changes with each rewrite of its file. */
     uint64_t edition = 0;
     enum err err = segments_edition(search->scans->segments, hit->segment, &edition);
     if (err == ERR_AGAIN) {

@@ -15,7 +15,12 @@
  * A wrong "no candidate" would let a condition hold. So a table rules a segment out only by an
  * intact page or filter, and its offsets count only in the edition (version) of the segment's file
  * that they were taken from. A table that can't be read is dropped, and the search goes on without
- * it. */
+ * it.
+ *
+ * ERR_AGAIN means that a page must come from the disk, and the search then goes on where it was.
+ * segments->moves rises when parts are replaced, which voids all places. In a log with a corrupt
+ * stretch (`holed`), a search stays in its part, so that the reader notices missing events between
+ * parts. The *bound* is a place at which the caller ends the search. */
 #include "bucketd/core/scan/candidates.h"
 
 #include "bucketd/core/scan/fetch.h"

@@ -96,6 +96,7 @@ enum err fetch_alone(struct scans *scans, struct fetcher *fetcher, struct event_
     return fetch_event(scans, fetcher, place, ret_event);
 }
 
+/* Reads these bytes at once, so that later fetches within them need no read. */
 enum err fetch_window(struct scans *scans, struct fetcher *fetcher, struct event_address place,
                       uint32_t bytes)
 {
@@ -107,6 +108,7 @@ enum err fetch_window(struct scans *scans, struct fetcher *fetcher, struct event
     return get_bytes(fetcher, &plan, bytes, &window);
 }
 
+/* Decodes an event's copy from a sorted run, whose reader has verified the checksum around it. */
 enum err fetch_copy(struct scans *scans, struct fetcher *fetcher, struct span record,
                     struct event_view *ret_event)
 {
@@ -125,6 +127,8 @@ void fetch_expect(struct scans *scans, struct fetcher *fetcher)
                       cursor->positions, cursor->count);
 }
 
+/* After a miss, requests the source's next events too, so that one round trip to the disk brings
+ * them all. */
 void fetch_ahead(struct scans *scans, struct fetcher *fetcher)
 {
     struct source ahead = *fetcher->source;

@@ -10,8 +10,12 @@
  *    `after`.
  *
  * ERR_NOTFOUND lets the append pass, so it is returned only if the whole range was ruled out. A
- * spent budget gives ERR_FAR, and netd then reads the range itself. A corrupt event, or a corrupt
- * end of the log, gives an error. */
+ * spent budget gives ERR_FAR, and netd, the process that serves the client, then reads the range
+ * itself. A corrupt event, or a corrupt end of the log, gives an error.
+ *
+ * A position is a place in the global order, and rises with the sequence. Events of old formats
+ * have computed ones, from POSITION_OLD_FIRST to POSITION_OLD_END. The budget limits both the CPU
+ * work (`cost`) and the reads of files. One read of each lookup table of tags is free. */
 #include "bucketd/core/scan/match.h"
 
 #include "bucketd/core/scan/partition.h"
@@ -98,6 +102,7 @@ static enum err find(struct match *match, uint64_t *ret_sequence)
         return err == ERR_OK ? ERR_NOTFOUND : err;
     if (match->cost >= match->cost_max)
         return ERR_FAR;
+    /* Without a floor, or if a rebuilt index has voided it, the segments' checkpoints give one. */
     if (match->first == 0 || match->scans->segments->moves != moves) {
         match->floor = (struct log_place){0};
         if (request->after >= POSITION_OLD_END)

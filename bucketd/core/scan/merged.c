@@ -4,7 +4,10 @@
  *
  * A heap holds the next offset of each list that isn't used up. Its top is therefore the next event
  * in the log, or with `reverse` the previous one. Each event is taken exactly once, and no event is
- * read for that. */
+ * read for that.
+ *
+ * A *slot* numbers a partition within the bucket. ERR_AGAIN means that an index page must come from
+ * the disk, and ERR_CHANGED that a corrupt index was rebuilt, so the caller starts over. */
 #include "bucketd/core/scan/merged.h"
 
 #include <stdlib.h>
@@ -21,8 +24,9 @@ struct merged {
 static struct merged *merged_of(struct scans *scans);
 static enum err step_list(struct postings *list, bool reverse, uint32_t *ret_offset);
 
-/* The loop goes on after a miss, so that the index pages of all partitions come in the same round
- * trips. */
+/* Starts the merge at the first event at or after `offset`, or with `reverse` at the last one
+ * before it. The loop goes on after a miss, so that the index pages of all partitions come in the
+ * same round trips. */
 enum err merged_begin(struct scans *scans, uint32_t part, uint64_t offset, bool reverse)
 {
     struct merge *merge = &merged_of(scans)->merge;
@@ -67,6 +71,7 @@ struct merged_event merged_first(const struct scans *scans, bool reverse)
                                  .sequence = list->events.first_seq + list->at};
 }
 
+/* Moves the next offsets into the source's cursor: up to `count` + 1, within SOURCE_BATCH_MAX. */
 void merged_take(struct scans *scans, struct source *source, uint64_t count)
 {
     struct source_cursor *cursor = &source->cursor;

@@ -8,9 +8,15 @@
  * 3. The partition at the heap's top is read through an ordinary source (iterator) of a
  *    partition.
  *
- * The set of old events is final: a bucket is read in order only after a position or a bound is
- * committed, and from then on every new event stores a position. old_check compares each fetched
- * event with the expected position, so corruption gives an error, never a wrong order. */
+ * The set of old events is final: a bucket is read in order only after a position or a *bound* (an
+ * entry that reserves positions) is committed, and from then on every new event stores a position.
+ * old_check compares each fetched event with the expected position, so corruption gives an error,
+ * never a wrong order.
+ *
+ * `source` is the reader's iterator, whose `at` is a position, and old->source the partition's,
+ * whose `at` is a sequence. All stored positions are at least POSITION_FLOOR. A *part* is a segment
+ * or an intact stretch of one, and segments->moves rises when parts are replaced. A *slot* numbers
+ * a partition within the bucket. */
 #include "bucketd/core/scan/old.h"
 
 #include <stdlib.h>

@@ -18,7 +18,12 @@
  *    returned.
  *
  * A step leaves its first and last event as *landmarks*, known locations of positions, with which
- * the next chunk finds its start without a search. */
+ * the next chunk finds its start without a search.
+ *
+ * A *step* is a reader's work between two waits for the disk (ERR_AGAIN), and a *chunk* the events
+ * of one reply. The source's `bracket` has the landmarks `below` and `above` the position, where a
+ * position of 0 means none. segments->moves rises when parts are replaced, which voids landmarks.
+ * `wrapped` ends the source, and `passed` estimates the events that it has covered, for pacing. */
 #include "bucketd/core/scan/ordered.h"
 
 #include <stdlib.h>

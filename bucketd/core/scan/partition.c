@@ -8,7 +8,12 @@
  *
  * Sequences have no gaps, so each one below the *watermark*, the end of the visible events, was
  * stored. If no part has it, or its offset leads to another event, the result is ERR_CORRUPT, never
- * ERR_NOTFOUND. */
+ * ERR_NOTFOUND.
+ *
+ * `end_unknown` says that corruption may hide the partition's newest events, so a read beyond the
+ * watermark fails too. A filter skips by the `skip_` functions: to the next stretch with one of its
+ * event types (names), or to a place or an event that the indexes propose. A NULL place skips all
+ * the rest. */
 #include "bucketd/core/scan/partition.h"
 
 #include "bucketd/core/scan/listed.h"

@@ -9,7 +9,13 @@
  * 3. positions_end converts the sequence at which the scan has stopped back into a position.
  *
  * Near corruption, step 1 errs towards starting too early. The scan then drops the events before
- * the range, or runs into the corrupt one and fails. It never skips an event of the range. */
+ * the range, or runs into the corrupt one and fails. It never skips an event of the range.
+ *
+ * Stored positions begin at POSITION_FLOOR. Old events have computed ones below that, which sort by
+ * sequence and then by partition. The *watermark* is the end of the partition's committed events. A
+ * *landmark* is an event whose position and location are known, and the *bracket* has the nearest
+ * one on each side, with position 0 for none. `holed` says that the log has a corrupt stretch, and
+ * `end_unknown` that it may hide the newest events. */
 #include "bucketd/core/scan/positions.h"
 
 #include "bucketd/core/scan/partition.h"
@@ -97,6 +103,7 @@ static enum err find_stored(struct scans *scans, struct source *source, uint64_t
     return source->end_unknown && !from_below ? ERR_CORRUPT : ERR_OK;
 }
 
+/* Returns ERR_NOTFOUND beyond the range. An event before the range is skipped, with ERR_CHANGED. */
 enum err positions_arrive(struct position_range *range, struct source *source,
                           const struct event_view *event)
 {

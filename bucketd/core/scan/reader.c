@@ -16,8 +16,13 @@
  * ERR_AGAIN, and be repeated after the disk has delivered, without losing or repeating an event.
  * ERR_CHANGED means that an index was rebuilt or the source has moved, and restarts the loop.
  *
- * Each examined event, skip and read of a file adds to the chunk's cost. At cost_max, `count`
- * becomes 0, and the chunk ends with ERR_FULL at the next event. */
+ * Each examined event and each skip adds to the chunk's cost, and so do a query's reads of files.
+ * Without a filter, only hidden events do. At cost_max, `count` becomes 0, and the chunk ends with
+ * ERR_FULL at the next event.
+ *
+ * A source's `watermark` ends the committed events, and `end_unknown` says that corruption may hide
+ * the newest ones. A source that `spans_bucket` covers all partitions, and yields only committed
+ * events. Any other counts one partition's sequences or one stream's versions. */
 #include "bucketd/core/scan/reader.h"
 
 #include "bucketd/core/log/event.h"
@@ -342,6 +347,8 @@ static enum err skip_to_address(struct scans *scans, struct reader *reader, stru
     return ERR_OK;
 }
 
+/* An erased event keeps only its header (MORE_EMPTIED). A schedule is an event that waits to fire
+ * at a time. */
 static bool is_hidden(const struct reader *reader, const struct event_view *event)
 {
     return (reader->skips_erased && (event->more & MORE_EMPTIED) != 0) ||
@@ -459,6 +466,8 @@ enum err reader_read(struct scans *scans, struct reader *reader, struct event_vi
     return err;
 }
 
+/* Finds an event by its id. If `after` isn't 0, segments with no event above that position are left
+ * out. `count` is how many events from there on are worth reading with it. */
 enum err reader_find(struct scans *scans, struct reader *reader, const struct uuid *event_id,
                      uint64_t after, uint64_t count, struct event_view *ret_event)
 {

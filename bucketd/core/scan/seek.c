@@ -20,7 +20,12 @@
  *    A checkpoint is only a guess, so a corrupt one costs time, but can't give a wrong result.
  * 2. The bracket only narrows, and the caller keeps it. A search thus continues after ERR_AGAIN.
  * 3. A corrupt event is passed over, and never becomes a side. If the position may lie at one, it
- *    stays inside the bracket, and the scan that follows runs into it. */
+ *    stays inside the bracket, and the scan that follows runs into it.
+ *
+ * A side whose position is 0 is missing. *Old* events, which were stored without a position, lie
+ * before all others. A segment's *checkpoint* is the log's state at its beginning. ERR_AGAIN means
+ * that a read must wait for the disk, and ERR_CHANGED that an index was rebuilt. segments->moves
+ * rises when parts are replaced. */
 #include "bucketd/core/scan/seek.h"
 
 #include "bucketd/core/scan/postings.h"

@@ -13,7 +13,11 @@
  *
  * Runs are derived data. If one fails, or an item leads to another event, the source sets
  * avoids_runs, and starts over with the indexes alone. Versions have no gaps, so a version that is
- * missing between the stream's ends gives ERR_CORRUPT, never ERR_NOTFOUND. */
+ * missing between the stream's ends gives ERR_CORRUPT, never ERR_NOTFOUND.
+ *
+ * The source stands at the version `at`. The runs cover the first search->covered segments, and in
+ * them the versions below `covered_versions`. `holed` says that the log has a corrupt stretch.
+ * ERR_AGAIN means that a read must wait for the disk. */
 #include "bucketd/core/scan/stream.h"
 
 #include "bucketd/core/scan/listed.h"
@@ -239,7 +243,8 @@ static enum err find_covered(struct scans *scans, struct run_search *search, str
     return find_in(scans, source, &range);
 }
 
-/* Returns true for two copies, or for two addresses in one edition of a segment. */
+/* Returns true for two copies, or for two addresses in one *edition* (version of the file) of a
+ * segment. Only an address has 0 in `zero`. */
 static bool are_alike(const struct run_address *a, const struct run_address *b)
 {
     return a->zero != 0 ? b->zero != 0
@@ -329,6 +334,8 @@ static uint64_t last_neighbour(struct scans *scans, const struct source *source,
     return listed_last_neighbour(scans, &listing, source, count, event_bytes);
 }
 
+/* A version doesn't tell whether its event is committed, so that is sure only if all of the
+ * partition's events are, up to the `watermark`. */
 static bool is_visible(const struct scans *scans, const struct source *source)
 {
     return wal_next_seq(scans->wal, source->partition) <= source->watermark;

@@ -10,7 +10,11 @@
  * An answer's cursor names an event, not an offset: `partition`, and in `need` its sequence plus 1.
  * Replicas have the same events in the same order, though at other offsets, so the next request can
  * go to any replica. Within a request, the search stands at an offset, and fails if a compaction
- * moves the events. */
+ * moves the events.
+ *
+ * A chunk is a bounded amount of reading. The filter's `wanted` selects by stream, type and tag,
+ * and `readable` limits a user to some streams. `layout` counts the segments that were rewritten.
+ * ERR_AGAIN means that the reader waits for the disk, or rests in favour of appends. */
 #include "bucketd/core/search/search.h"
 
 #include <stdlib.h>
@@ -90,6 +94,7 @@ void search_on_request(struct searches *searches, uint32_t link, const struct ms
                               .gentle = req->gentle};
     TAILQ_INSERT_TAIL(&searches->list, search, in_turn);
     searches->count++;
+    /* Each check fails the request itself. The first does if erased content might be shown. */
     if (!query_knows_erasures(events, link, req->req_id) || !is_valid(events, search, req))
         search_end(searches, search);
 }

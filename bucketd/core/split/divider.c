@@ -1,5 +1,7 @@
-/* The leader of a staged child asks netd for the parent's committed entries, one request at a time,
- * and appends its share of them (share.h) in its own term.
+/* Copies a bucket's log during a *split*, which replaces each bucket (a *parent*) by several
+ * *children*. A child is *staged* while it is built, and its leader is the *divider*. That asks
+ * netd, the node's network process, for the parent's committed entries, one request at a time. It
+ * appends its *share* of them, all that concerns its partitions, in its own term.
  *
  * The log itself says how far the copy has come. Each run of copied entries stands between two
  * CHANGE_COPIED: the first opens it, and the second names the parent's last idx in it. A run is
@@ -7,10 +9,12 @@
  * A new term thus finds a closed run, and goes on after it. Only corruption can leave a run open,
  * and then the copy fails, since the parent's entries can't be matched with it.
  *
- * All else that the rules need is derived from the log: its consumer groups and open prepares.
+ * All else that share_entry needs is derived from the log: its consumer groups and open prepares.
  *
- * At a fence of the parent, the divider compares the number of events, and appends a BOUND at the
- * parent's highest position, so that the child's next event comes above those of its siblings. */
+ * A *fence* stops the parent's writes, for one attempt (*round*) to switch to the children. It is
+ * an odd `step` in the parent's log. There the divider compares the number of events, and appends a
+ * BOUND entry at the parent's highest position in the global order, so that the child's next event
+ * comes above those of its siblings. The step is *closed* once that is committed. */
 #include "bucketd/core/split/split.h"
 
 #include <stdlib.h>
@@ -206,8 +210,9 @@ static void mark_run(struct events *events, uint64_t copied)
     buf_release(&changes.bytes);
 }
 
-/* The parent's own bound is enough: a position that a reader has passed is closed in every bucket.
- * The bound of a round that fails stays in the log, where it is harmless. */
+/* The parent's own bound is enough: a reader passes a position only when every bucket has promised
+ * to store nothing up to it. The bound of a round that fails stays in the log, where it is
+ * harmless. */
 static enum err close_at_fence(struct split *split)
 {
     struct divider *divider = &split->divider;

@@ -1,7 +1,14 @@
-/* A staged replica judges how far it is, and tells netd of each change.
+/* Judges how far a *staged* replica is, and tells each change to netd, the node's network process.
+ * Such a replica belongs to a *child*, a new bucket that a split builds from its *parent* in the
+ * background. The child's first replica, its *divider*, leads it and copies the parent's entries.
+ *
+ * The stages are COPYING, NEAR (in sync, and moments behind the parent), READY (it would also
+ * restart quickly, and its merges have caught up) and FAILED. A *round* stops the parents' writes
+ * (a *fence*) to switch to the children. `closed_step` is the last fence up to which the divider
+ * has committed everything.
  *
  * After the switch, recovery reads the newest segment of each child while clients wait. So once a
- * round is near, the replica leaves its segment whenever that has grown beyond a few MiB. */
+ * round is near, the replica begins a new segment whenever its own has grown beyond LEAVE_BYTES. */
 #include "bucketd/core/split/split.h"
 
 #define LEAVE_BYTES     (8U << 20)

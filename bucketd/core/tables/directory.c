@@ -8,8 +8,8 @@
  * 3. Its hash chain is the log's at the end of those segments, so it describes the same events.
  * 4. No wider table covers it.
  *
- * Tables are derived data, so rejecting a file is always safe. A start reads one checkpoint of the
- * log for each table, whatever the number of segments. */
+ * Tables are derived data, so rejecting a file is always safe. A start reads one checkpoint (the
+ * log's state at a segment's beginning) for each table, whatever the number of segments. */
 #include "bucketd/core/tables/tables.h"
 
 struct listing {

@@ -24,8 +24,8 @@
 #define MEMORY_PART      32U
 #define MEMORY_BYTES_MIN (256U << 10)
 #define MEMORY_BYTES_MAX (4U << 20)
-/* A merge begins only if it leaves this many disk reserves free. Otherwise tables would be built
- * and removed in turn. */
+/* A merge begins only if it leaves this many reserves free, the disk space below which all tables
+ * are dropped. Otherwise tables would be built and removed in turn. */
 #define ROOM_RESERVES 4U
 
 static bool has_files(const struct scheduler *scheduler);
@@ -139,6 +139,9 @@ uint64_t table_jobs_turn(struct table_jobs *jobs, uint64_t now_ns, bool may_merg
     return scheduler_turn(&jobs->scheduler, now_ns, may_merge);
 }
 
+/* Compaction is about to leave `segment` with this many terms. A table that counts another number
+ * for it may have erased tags, and is dropped. So is a merge that reads the segment's own index, as
+ * an input without a `file` does. Returns true if it drops anything. */
 bool table_jobs_drop_erased(struct table_jobs *jobs, uint32_t segment, uint32_t terms)
 {
     struct tables *tables = jobs->tables;
@@ -214,6 +217,7 @@ static enum err sweep(struct scheduler *scheduler, struct disk *disk)
 static enum err plan_merge(struct scheduler *scheduler)
 {
     struct table_jobs *jobs = jobs_of(scheduler);
+    /* A new plan is due when another segment was sealed, or `planned_at` was reset to 0. */
     const uint64_t sealed = jobs->tables->segments->sealed + 1;
     if (jobs->planned_at != sealed && choose_merge(jobs) == ERR_FULL && jobs->depth == 0)
         return ERR_FULL;

@@ -1,6 +1,7 @@
-/* Turns the keys in a sealed segment's index files into the entries of a lookup table (load.h). A
- * key is an event id, or a *term*: the hash of a tag or an event type. The index yields its keys in
- * ascending order of their hashes, so the entries need no sorting.
+/* Turns the keys in a sealed segment's index files into the entries of a lookup table, which finds
+ * events across many segments with one read. A key is an event id, or a *term*: the hash of a tag
+ * or an event type. The index yields its keys in ascending order of their hashes, so the entries
+ * need no sorting.
  *
  * An entry has 48 bits of the hash, and an event's offset. The entries with the same top 32 bits
  * form a *group*. A group of more than TABLE_GROUP_MAX collapses into one entry without an offset,
@@ -24,6 +25,7 @@ static enum err load_terms(struct disk *disk, const struct format_salt *salt, st
 static enum err add_term(struct index *index, uint32_t number, struct loader *loader);
 static void add(void *ctx, uint64_t hash, uint32_t offset);
 
+/* The mask has all bits, except in test clusters that provoke collisions. */
 uint64_t table_hash_mask(const struct format_salt *salt)
 {
     return term_space_of(salt).mask;
@@ -46,7 +48,8 @@ enum err table_load_segment(struct disk *disk, enum table_kind kind, const struc
     }
     if (err != ERR_OK)
         return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
-    /* If the header is unreadable, lookups can't read the edition either, and so use no offset. */
+    /* Offsets count only in this *edition* (version) of the segment's file. If the header is
+     * unreadable, lookups can't read the edition either, and so use no offset. */
     const bool has_header = wal_header_peek(disk, salt, &header) == ERR_OK;
     *ret_segment = (struct table_segment){
         .edition = has_header ? (uint32_t)header.edition : UINT32_MAX,

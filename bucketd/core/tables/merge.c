@@ -88,7 +88,9 @@ void table_merge_release(struct table_merge *merge)
     *merge = (struct table_merge){0};
 }
 
-/* Reads each input's first entries, and fills in the output's id and segments. */
+/* Reads each input's first entries, and fills in the output's id and segments. A segment is loaded
+ * whole. Once those exceed `memory_bytes`, the remaining inputs are left out, and the table is
+ * narrower than planned. */
 static enum err open_inputs(struct table_merge *merge, struct disk *disk)
 {
     struct table_file *output = &merge->output;
@@ -194,8 +196,9 @@ static enum err next_page(struct table_merge *merge, struct disk *disk, struct t
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-/* Completes the header, and appends the directory and the filter to the piece. If the next segment
- * has lost its checkpoint, the chain stays 0, and the table serves only until the next start. */
+/* Completes the header, and appends the directory and the filter to the piece. The log's hash chain
+ * at the table's end ties it to this log. If the next segment has lost its checkpoint, which has
+ * that value, the chain stays 0, and the table serves only until the next start. */
 static enum err add_directory(struct table_merge *merge, struct disk *disk)
 {
     struct table_file *output = &merge->output;

@@ -1,6 +1,8 @@
-/* Chooses the next merge of lookup tables, as a pure function of their ranges of segments (plan.h).
- * A table's *width* is its number of segments, and a *gap* is a run of sealed segments without a
- * table. The first rule that applies wins:
+/* Chooses the next merge of lookup tables, as a pure function of their ranges of segments, from..to
+ * - 1. A lookup asks each table, so there should be few. A plan merges `count` tables from the
+ * index `first` on, or builds a new one from segments if `count` is 0. A table's *width* is its
+ * number of segments, and a *gap* is a run of sealed segments without a table. The first rule that
+ * applies wins:
  *
  * 1. A gap is wider than TABLE_GAP_MAX, and TABLE_TIER adjacent tables have similar widths: merge
  *    that tier. This keeps the number of tables logarithmic while a long backlog is worked off.
@@ -70,8 +72,9 @@ static bool find_gap(const struct table_planning *planning, struct table_range *
     return false;
 }
 
-/* Moves the gap's start past segments whose index is only in memory, where it may stay for good.
- * Returns false if no table can be built in the gap. */
+/* Moves the gap's start past segments whose index is only in memory, where it may stay for good. A
+ * new table needs TABLE_BUILD_MIN segments, unless it closes a gap before another table. Returns
+ * false if no table can be built in the gap. */
 static bool trim_gap(const struct table_planning *planning, struct table_range *gap)
 {
     const bool is_inner = gap->to < planning->within.to;

@@ -9,7 +9,12 @@
  * A lookup gives ERR_NOTFOUND only by verified data. If a page can't be read, the table is dropped,
  * and ERR_CHANGED sends the caller to the segments' own indexes. A dropped table stays in the list,
  * unused, until no job can be reading it. tables_check_invariants asserts that the tables ascend,
- * don't overlap, and keep their filters within their share of the index cache. */
+ * don't overlap, and keep their filters within their share of the index cache.
+ *
+ * An entry has 32 bits of the hash, 16 `more`, and an event's offset. A hash that is frequent in a
+ * segment has one entry without an offset, so a hit may have none. Offsets count only in the hit's
+ * *edition* (version) of the segment's file. No table is used while the log has a corrupt stretch
+ * (`holed`). */
 #include "bucketd/core/tables/tables.h"
 
 #include <inttypes.h>
@@ -94,6 +99,8 @@ uint32_t tables_end_before(const struct tables *tables, uint32_t segment)
     return 0;
 }
 
+/* Finds the first segment from `segment` on, forwards or backwards, that may have the hash.
+ * ERR_AGAIN: a page must come from the disk. */
 enum err tables_seek(struct tables *tables, struct lookup_table *table, uint64_t hash,
                      uint32_t segment, bool backward, struct table_hit *ret_hit)
 {

@@ -1,11 +1,12 @@
 /* The table of the ages of a bucket's events, by which retention trims. It does no I/O. Each *mark*
- * states a fact: the log up to this *point* (a position, or else an entry's index) was committed by
- * this time, on a monotonic clock. The marks are in an array that is sorted by point and by time
- * alike.
+ * states a fact: the log up to this *point* (an event's position in the global order, or in a log
+ * without positions an entry's index) was committed by this time, on a monotonic clock. The marks
+ * are in an array that is sorted by point and by time alike.
  *
- * One bisection therefore serves lookups by either. A new commit appends a mark. A merged fact
- * replaces the marks that it makes needless. Thinning joins neighbours, and always keeps the later
- * time, so no step makes an event older than it is. */
+ * One bisection therefore serves lookups by either. A new commit appends a mark. A fact from
+ * elsewhere, such as an earlier process, is *merged*, and replaces the marks that it makes
+ * needless. Thinning joins neighbours, and always keeps the later time, so no step makes an event
+ * older than it is. */
 #include "bucketd/core/timers/ages.h"
 
 #include "common/assert.h"
@@ -111,7 +112,8 @@ static size_t count_below(const struct age_table *table, uint64_t point, uint64_
     return low;
 }
 
-/* The events of a dropped mark get the time of the next one. */
+/* The events of a dropped mark get the time of the next one. `first_ms` is the earliest time that a
+ * mark has absorbed, which bounds its error. */
 static void thin(struct buf *marks, uint64_t now_ms, uint64_t grain_ms)
 {
     struct age_mark *list = BUF_ITEMS(struct age_mark, marks);

@@ -9,7 +9,11 @@
  * 3. A snapshot stores the table at a segment's end, with timers in the same form as the undo logs.
  * 4. During a start, `defers_from` is set, and once the table has that many schedules, changes
  *    queue in a backlog. While that isn't empty, all changes of schedules pass through it, so they
- *    keep the log's order. */
+ *    keep the log's order.
+ *
+ * `by_time` is a set's heap, in nanoseconds. A change with a `due_ms` of UINT64_MAX ends a
+ * schedule. `settings.cache` has the last lookup of a retention setting that was evicted to the
+ * log, and a `next` of 0 clears it. */
 #include "bucketd/core/timers/internal.h"
 
 #include <stdlib.h>
@@ -117,6 +121,7 @@ static void on_event(struct timer_table *table, uint64_t idx, const struct event
     struct schedule schedule;
     struct deletion deletion;
     retentions_on_refill(table, idx, event);
+    /* A schedule that its own append has trimmed doesn't wait. */
     if (extensions_schedule(event->extensions, &schedule) && event->first <= event->version) {
         const struct timer_slot slot = timer_slot_of(table, event->partition, event->stream, false);
         const struct stored_schedule stored = {.hash = {slot.hash[0], slot.hash[1]},
@@ -181,6 +186,7 @@ void timer_table_on_commit(struct timer_table *table, uint64_t idx)
         continue;
 }
 
+/* Moves the timers that the leader has postponed back to their due times. */
 void timer_table_reset_schedules(struct timer_table *table)
 {
     for (struct hash_entry *entry = NULL;
@@ -259,7 +265,9 @@ static void add_schedule(struct timer_table *table, const struct stored_schedule
 
 /* --- snapshots --- */
 
-/* Schedules are saved in the order of their heap, so that a load builds it without a move. */
+/* The bytes are the count of schedules, the position of the first eviction if the count has the bit
+ * TIMERS_EVICTED, the schedules, and the retention settings. Schedules are saved in the order of
+ * their heap, so that a load builds it without a move. */
 void timer_table_save(struct timer_table *table, struct buf *out)
 {
     timer_table_catch_up(table, UINT64_MAX);

@@ -39,6 +39,8 @@ static bool is_not_own(void *ctx, const struct claim *claim);
 static bool note(void *ctx, const struct claim *claim);
 static int compare_sightings(const void *a, const void *b);
 
+/* Stops and returns false when `each` does. A prepare (APPEND_PREPARES) has several keys, and any
+ * other request one. */
 bool claims_each(const struct events *events, const struct msg_append_req *req,
                  bool (*each)(void *ctx, const struct claim *claim), void *ctx)
 {
@@ -90,6 +92,8 @@ const struct hold *claims_holder(const struct events *events, const struct claim
     return hold;
 }
 
+/* Returns an error text, or NULL. A request that isn't a prepare but has a hold of its own is the
+ * transaction's commit. It is compared with that hold. */
 const char *claims_problem(const struct transactions *transactions,
                            const struct msg_append_req *req)
 {
@@ -141,8 +145,9 @@ static bool of_key(const struct visit *visit, const struct msg_append_req *req, 
     return goes_on;
 }
 
-/* All deletions of a partition write to its `$deletions`, which a transaction may watch. That claim
- * is shared, so deletions don't queue behind each other. */
+/* A deletion claims its stream's key. All deletions of a partition also write to its stream
+ * `$deletions`, which a transaction may watch. That claim is shared, so deletions don't queue
+ * behind each other. */
 static bool of_deletion(const struct visit *visit, const struct msg_append_req *req)
 {
     struct span list = req->deletes;

@@ -4,8 +4,9 @@
  *
  * 1. A hold that outlasts the time allowed by its prepare is *overdue*. The leader reports it to
  *    its own netd each second. That netd asks for the outcome, and settles the hold.
- * 2. If even that fails, because the deciding bucket is unreachable, the hold becomes *stuck*.
- *    Requests that wait for it are then woken, and fail, so nobody waits for long.
+ * 2. If even that fails, as when the bucket with the transaction's commit record is unreachable,
+ *    the hold becomes *stuck*: 5 s after it was overdue, but not within a new leader's first second
+ *    (hold_stuck_ns). Requests that wait for it are then woken, and fail, so nobody waits for long.
  *
  * Time never ends a hold: only a settlement does. The file also lists the holds for the
  * operator. */
@@ -30,6 +31,8 @@ void overdue_note(struct transactions *transactions, const struct hold *hold)
     transactions->look_ns = min_u64(transactions->look_ns, hold_due_ns(hold));
 }
 
+/* Runs in a leader's event-loop iterations, and returns `look_ns`, the time of its next check.
+ * HOLDS_NEWEST is the holds at the log's end, committed or not. */
 uint64_t overdue_turn(struct transactions *transactions, uint64_t now_ns)
 {
     if (transactions->led_ns == 0) {

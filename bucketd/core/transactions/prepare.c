@@ -11,7 +11,12 @@
  *
  * Either all keys are locked, or nothing is written. Whatever could keep a part from being stored
  * is checked here, because a committed part can't be refused. The reply waits for the entry's
- * commit. */
+ * commit.
+ *
+ * Guards and conditions are what the transaction expects of streams and of queries. The `proposal`
+ * is the lowest position in the global order that the prepare may get, and the `deadline` the
+ * highest at which the transaction may commit. A check that returns false has sent the reply, or
+ * has left the request waiting. */
 #include "bucketd/core/transactions/transactions.h"
 
 static const char *request_problem(const struct msg_append_req *req);
@@ -64,6 +69,7 @@ enum err prepare_store(struct transactions *transactions, uint32_t link,
                        const struct msg_append_req *req)
 {
     struct events *events = transactions->events;
+    /* Conditions aren't logged, since nothing checks them again. */
     struct prepare prepare = {.transaction_id = req->transaction_id,
                               .commit_event = req->commit_event,
                               .deadline = req->deadline,
@@ -88,6 +94,7 @@ enum err prepare_store(struct transactions *transactions, uint32_t link,
     prepare.position = place.position;
     const uint64_t idx = wal_append_prepare(events->wal, &prepare, &entry);
     derived_on_entry(events->derived, &entry);
+    /* Settling a prepare of this leader's own needs no search for parts that are stored. */
     if (transactions->own_from_idx == 0)
         transactions->own_from_idx = idx;
     overdue_note(transactions, holds_find(events->holds, HOLDS_NEWEST, &req->transaction_id));
@@ -132,6 +139,7 @@ static bool are_keys_new(struct transactions *transactions, uint32_t link,
                                  : ERR_NOTFOUND;
         if (err == ERR_NOTFOUND)
             continue;
+        /* The key's events are stored already, as by an earlier attempt, so nothing is locked. */
         if (err == ERR_OK)
             answer(events, link,
                    &(struct msg_prepare_reply){.req_id = req->req_id, .stored = true});

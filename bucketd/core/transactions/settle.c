@@ -9,7 +9,12 @@
  *    is too little. If it can't be stored at all, the hold stays, and the settlement is asked for
  *    again.
  * 3. A hold of which a part is stored can't be aborted.
- * 4. Settling is idempotent: without the hold, nothing is written. */
+ * 4. Settling is idempotent: without the hold, nothing is written.
+ *
+ * The `proposal` is a position in the global order above the transaction's commit record, and the
+ * parts are stored from there on. `acks` are acknowledgements for consumer groups, which go into
+ * the ENTRY_SETTLED. append_enter and append_leave bracket reads, and ERR_AGAIN repeats the step
+ * after a wait. `done_bytes` then skips the keys that are stored. */
 #include "bucketd/core/transactions/transactions.h"
 
 static enum err commit(struct transactions *transactions, struct settle_request *request,
@@ -77,6 +82,7 @@ static enum err commit(struct transactions *transactions, struct settle_request 
         if (err == ERR_OK)
             request->done_bytes = all.len - keys.len;
     }
+    /* A prepare that is malformed, or has lost its content, can't be committed. */
     if (err == ERR_OK && (keys.len > 0 || hold->prepare.emptied))
         err = ERR_READ;
     /* No later event may lie below the commit, or a restore could keep the acknowledgements without
@@ -117,8 +123,9 @@ static enum err store_part(struct transactions *transactions, struct settle_requ
     return ERR_OK;
 }
 
-/* Unpacks the part without today's limits, since its prepare has passed those of its day. Then
- * returns as duplicates_find does. */
+/* Unpacks the part without today's limits, since its prepare has passed those of its day. Returns
+ * ERR_OK if the part is stored, ERR_NOTFOUND if it isn't, and ERR_EXISTS if its ids belong to other
+ * events. */
 static enum err find_part(struct transactions *transactions, const struct hold *hold,
                           const struct msg_append_req *part, struct duplicate *found)
 {

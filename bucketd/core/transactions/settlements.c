@@ -1,11 +1,11 @@
-/* Queues the requests of a two-phase commit's second phase on a bucket's leader: settlements
- * (settle.c), and questions for an outcome (outcome.c). Each kind is served in the order of
- * arrival, and a request stays first in its queue until it has its reply, so it can continue after
- * a wait for the disk.
+/* Queues the requests of a two-phase commit's second phase on a bucket's leader: *settlements*,
+ * which commit or abort a prepared transaction (settle.c), and *questions* whether a transaction's
+ * commit record is stored (outcome.c). Each kind is served in the order of arrival, and a request
+ * stays first in its queue until it has its reply, so it can continue after a wait for the disk.
  *
  * The two kinds have separate queues, so that a settlement that waits on a full disk holds up no
- * question. Such a settlement is retried every 100 ms. A deposed leader drops both queues, and netd
- * asks the new one: both requests may be repeated. */
+ * question. Such a settlement is retried every 100 ms. A deposed leader drops both queues, and
+ * netd, the process that coordinates, asks the new one: both requests may be repeated. */
 #include "bucketd/core/transactions/transactions.h"
 
 #define SETTLE_REQUESTS_MAX 65536U
@@ -64,6 +64,8 @@ void settlements_clear(struct transactions *transactions, bool answers)
     }
 }
 
+/* Proposals and deadlines are positions in the global order. A commit event's id embeds the hash of
+ * its partition key, which must belong to this bucket. */
 static bool is_valid(const struct events *events, const struct msg *msg)
 {
     if (msg->tag == TAG_settle_req)

@@ -16,7 +16,11 @@
  * 3. A request fails instead of waiting for a hold that is long overdue (*stuck*).
  *
  * The bucket's own writes (struct own_write) wait here as requests without a link. Queues are known
- * by hashes, and a collision only makes a request wait longer. */
+ * by hashes, and a collision only makes a request wait longer.
+ *
+ * A `deadline` is the highest position in the global order at which a transaction may commit. Only
+ * the requests of two-phase commits have one. Positions are roughly times, and a `proposal` is the
+ * one at which the request was sent. `allowance_ms` is the time that the attempt may take. */
 #include "bucketd/core/transactions/transactions.h"
 
 #include <stdlib.h>
@@ -119,6 +123,7 @@ void waiters_init(struct transactions *transactions)
     transactions->writer->transactions = transactions;
 }
 
+/* Returns true if the request may go on. Otherwise it has joined the line, or has failed. */
 bool waiters_admit(struct transactions *transactions, uint32_t link,
                    const struct msg_append_req *req)
 {
@@ -224,8 +229,9 @@ void waiters_clear(struct transactions *transactions, bool answers)
     transactions->led_ns = 0;
 }
 
-/* An own write claims what an append or a deletion of its stream would. Each write counts as a
- * connection, whose ticket shows that it is in the line already. */
+/* An *own write* is a schedule that fires, or a trim by age. ERR_HELD makes it wait, and ERR_BUSY
+ * says that the line has too many. An own write claims what an append or a deletion of its stream
+ * would. Each write counts as a connection, whose ticket shows that it is in the line already. */
 static enum err admit_own(struct transactions *transactions, const struct own_write *write)
 {
     const struct line *line = &transactions->line;
@@ -373,6 +379,7 @@ static void join(struct transactions *transactions, uint32_t link, const struct 
     if (req->deadline != 0)
         line->deadline_min = min_u64(line->deadline_min, req->deadline);
     rest(line, waiter, obstacles);
+    /* The sender is told that its request waits for a lock. */
     struct buf *out = is_own(waiter) ? NULL : env_reply_to(events->env, link);
     if (out != NULL)
         msg_pack_waits(out, &(struct msg_waits){.req_id = req->req_id});

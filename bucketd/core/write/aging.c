@@ -1,18 +1,23 @@
-/* Measures the ages by which deletion.rules and MAXAGE trim, and keeps them in the log.
+/* Measures the ages by which retention trims (the configuration's deletion.rules, and a stream's
+ * own MAXAGE), and keeps them in the log.
  *
  * An event's age is the time for which its bucket has been running since the event's commit. Only
  * monotonic clocks measure it, so no wall clock can make a trim early.
  *
- * 1. Every replica notes when it sees the log committed up to each *point*, which is a position, or
- *    an entry's index in a log without positions. Such a note is a *mark* in the table of ages
- *    (timers/ages.h). A failover therefore loses no time.
+ * 1. Every replica notes when it sees the log committed up to each *point*, which is an event's
+ *    position in the global order, or an entry's index in a log without positions. Such a note is a
+ *    *mark* in the table of ages (timers/ages.h). A failover therefore loses no time.
  * 2. The leader now and then writes its table of ages into the log, as a *record*. A restarted
  *    process, a new replica and a restored store go on from the last record.
  * 3. While all replicas are down, no age grows. A crash of all also loses the time since the last
  *    record. Trims are then late, which aging_delay_ms reports.
  *
  * Retention may be turned on for events that are already stored, so a bucket without it has records
- * too. But such a bucket writes one only when it has just committed events. */
+ * too. But such a bucket writes one only when it has just committed events.
+ *
+ * A record is logged among the changes of consumer groups, so it needs their data format
+ * (`may_have_groups`). The clock has AGE_CLOCK_OFFSET_MS added, which leaves room for events that
+ * are older than the machine's boot. */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>

@@ -4,9 +4,10 @@
  * 1. checks_validate unpacks the events into the scratch memory. It rejects what is malformed or
  *    too large, without looking at stored data. Requests come from another process, so nothing in
  *    them is asserted.
- * 2. checks_conditions compares the request with the end of the log: guards, conditions, the limit
- *    of timers, acknowledgements, expected versions, and last what a deletion takes. The first
- *    check that fails sends the reply.
+ * 2. checks_conditions compares the request with the end of the log: guards (expected states of
+ *    streams), conditions (queries that must find nothing new), the limit of timers for scheduled
+ *    events, acknowledgements for consumer groups, expected versions, and last what a deletion
+ *    takes. The first check that fails sends the reply.
  *
  * No check writes to the log. So a refused request leaves no trace, and a check that must wait for
  * the disk is repeated from the start. */
@@ -84,6 +85,7 @@ const char *checks_unpack(struct events *events, const struct msg_append_req *re
     }
     if (list.len > 0)
         return "more events than the transaction says";
+    /* Only ids that a client has chosen can repeat. */
     if ((req->flags & APPEND_GIVEN_ID) != 0 && repeats_an_id(scratch, (uint32_t)req->count))
         return "an event id occurs twice in the transaction";
     const bool deletes = req->deletes.len > 0 || (req->flags & APPEND_DELETES) != 0;
@@ -117,6 +119,9 @@ bool checks_conditions(struct writer *writer, uint32_t link, const struct msg_ap
            ((req->flags & APPEND_DELETES) == 0 || deletes_check(writer, link, req));
 }
 
+/* Refuses a request of a two-phase commit that would get a position above its deadline, since the
+ * transaction may be aborted by then. The refusal waits for a proof that this replica still
+ * leads. */
 bool checks_deadline(struct events *events, uint32_t link, const struct msg_append_req *req)
 {
     if (!stamps_is_late(events, req))
@@ -130,6 +135,8 @@ bool checks_deadline(struct events *events, uint32_t link, const struct msg_appe
     return false;
 }
 
+/* Takes the next key off a prepare's list, and makes `part` an append of that key alone. Returns
+ * false at the end, or at a malformed key. */
 bool checks_next_key(const struct events *events, struct span *keys, struct msg_append_req *part)
 {
     const uint64_t of_keys = APPEND_GIVEN_ID | APPEND_NAMES_KEY;
@@ -183,6 +190,7 @@ static const char *event_problem(const struct msg_append_req *req,
         return "invalid timestamp format: expected milliseconds, got nanoseconds";
     if (event->expect > EXPECT_VERSION)
         return "unknown kind of expected version";
+    /* Both carry 16 bits that select the partition, so an event can be found by its id alone. */
     if (uuid_hash(&event->event_id) != uuid_hash(&req->partition_key))
         return "the event id must embed the partition hash";
     return NULL;

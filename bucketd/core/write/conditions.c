@@ -1,7 +1,8 @@
 /* Checks a transaction's conditions (docs/internals/replication.md 5.12). A condition is a filter
- * on one partition key, and a position `after`. It holds if no event above that position passes the
- * filter. The leader searches its whole log, uncommitted events included, and stores the
- * transaction before it checks another one. So no event can come between the check and the write.
+ * on one partition key, and a position `after`, a place in the global order of events. It holds if
+ * no event above that position passes the filter. The leader searches its whole log, uncommitted
+ * events included, and stores the transaction before it checks another one. So no event can come
+ * between the check and the write.
  *
  * Each condition gives one of four results:
  * - No event matches, and the condition holds.
@@ -49,6 +50,7 @@ bool conditions_check(struct events *events, uint32_t link, const struct msg_app
     return true;
 }
 
+/* Returns a prepare's keys without their conditions, which the log needn't keep. */
 struct span conditions_strip(struct span keys, struct buf *scratch)
 {
     struct span list = keys;
@@ -103,7 +105,9 @@ static void refuse_after(struct events *events, uint32_t link, uint64_t req_id, 
     buf_release(&text);
 }
 
-/* Returns as match_find does, or ERR_INVALID. If the condition has a label, *position is set to the
+/* Returns ERR_OK for a match, ERR_NOTFOUND for none, ERR_FAR, or an error. `match` is a hint from
+ * netd's own read, and `was_read` gives the search after such a read a budget of its own. If the
+ * condition has a label, by which the client tells its conditions apart, *position is set to the
  * match's position. */
 static enum err find_match(struct events *events, const struct msg_append_req *req,
                            const struct rec_condition *condition, uint64_t *position)
@@ -142,9 +146,9 @@ static enum err find_position(struct events *events, const struct msg_append_req
     return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
 }
 
-/* The reply leaves once the log is committed up to here, so a read can reach its watermark. That
- * read also sees the deletions that the search has seen. ERR_FAR decides nothing, and so needs no
- * proof of leadership. */
+/* The reply leaves once the log is committed up to here, so a read can reach its watermark, the
+ * partition's end. That read also sees the deletions that the search has seen. ERR_FAR decides
+ * nothing, and so needs no proof of leadership. */
 static void refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
                    struct msg_fail_reply reply, enum err verdict)
 {

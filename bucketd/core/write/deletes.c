@@ -1,6 +1,7 @@
 /* Resolves a deletion on the leader: XDEL, DEL, XTRIM, XCFGSET and their like. A deletion is an
- * append of one event to the partition's stream `$deletions` (proto/deletion.h). netd sends what
- * the client asked for, and deletes_check completes the event:
+ * append of one event to the partition's stream `$deletions` (proto/deletion.h). netd, the process
+ * that serves clients, sends what the client asked for (the *ask*), and deletes_check completes the
+ * event:
  *
  * 1. It turns the request into exact versions, against the end of the log. Replicas and later
  *    restarts thus apply the same deletion without deciding anything.
@@ -11,7 +12,13 @@
  * 4. The result is attached to the event, and described as JSON in its metadata.
  *
  * The event only hides what it deletes. Compaction removes the content later, so a start reads
- * again the deletions that aren't carried out yet (deletes_load). */
+ * again the deletions that aren't carried out yet (deletes_load).
+ *
+ * The result trims the stream from `first_before` to `first`, and erases the versions below
+ * `erased_below` and those in `versions`. A *pending* event is one that a group hasn't
+ * acknowledged. A group on a virtual key such as $all is *ordered*, and links those of one ordering
+ * key in a *chain*. A check that meets ERR_AGAIN (append_must_wait) is repeated after the disk has
+ * delivered. */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>
@@ -285,6 +292,7 @@ static const struct pending *pass_over(struct taking *taking, const struct chain
 /* Acknowledges one pending event. Returns false if the log entry has no space for that. */
 static bool take(struct taking *taking, const struct chain *chain, const struct pending *pending)
 {
+    /* Acknowledgements may take an eighth of the largest entry. */
     if (taking->decision->changes.bytes.len >= wal_entry_max(taking->events->wal) / 8)
         return false;
     pager_found(taking->events->scans.pager, ++taking->taken);
@@ -296,6 +304,8 @@ static bool take(struct taking *taking, const struct chain *chain, const struct 
 
 /* --- step 4, for the readers of `$deletions` --- */
 
+/* The JSON's "entry" is the deletion's *receipt*, by which a client asks whether it is carried out.
+ * It is the entry's index, with an offset once a split has renumbered the log. */
 void deletes_describe(struct events *events, struct span deletes, struct wal_event *event)
 {
     struct buf *text = &events->append.description;
@@ -363,6 +373,8 @@ void deletes_load(struct events *events)
         const struct uuid key = deletions_key(partition);
         struct stream_ends ends = {0};
         enum err err = versions_ends(events, partition, &key, name, &ends);
+        /* A start doesn't load which streams had erasures, so transactions' guards must assume that
+         * all had one at the last deletion. */
         if (err != ERR_OK || ends.next > 0)
             last_erasures_forget(&deletions->last, partition,
                                  end_of_deletions(events, partition, ends.next));

@@ -7,9 +7,15 @@
  * - ERR_REPEAT: an event records a command of ECOMMIT that another request has committed.
  * - A new request: none of its ids is stored. A lookup that fails is never taken for this.
  *
- * An id that netd drew at random can only have been stored by a copy of the same request. Such a
- * request names a position that the bucket had committed before the first copy was sent, and only
- * the segments with later events are searched. Any other id is looked up in the whole log. */
+ * An id that netd, the process that serves clients, drew at random can only have been stored by a
+ * copy of the same request. Such a request names a position that the bucket had committed before
+ * the first copy was sent, and only the segments with later events are searched. Any other id is
+ * looked up in the whole log.
+ *
+ * A *command* is a client's id for one ECOMMIT. The event that records it has a hash of the
+ * request, which tells a retry from another request. A deletion is an event too (APPEND_DELETES).
+ * For a duplicate, the stored versions, times and positions replace those in the scratch memory,
+ * for the reply. */
 #include "bucketd/core/write/write.h"
 
 #include <stdlib.h>
@@ -82,6 +88,8 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
     return req->request_id.len > 0 ? find_earlier_request(events, req, found) : ERR_NOTFOUND;
 }
 
+/* Checks a guard on a command, whose `length` has the request's hash. ERR_OK: nobody else has
+ * recorded it. */
 enum err duplicates_find_command(struct events *events, const struct rec_guard *guard,
                                  uint64_t *position)
 {
@@ -100,7 +108,9 @@ void duplicates_refuse(struct events *events, uint32_t link, const struct msg_ap
                        enum err err, const struct duplicate *found)
 {
     if (err == ERR_READ) {
-        /* The unreadable data may be this request's first try, so a retry's outcome is unknown. */
+        /* The unreadable data may be this request's first try, so a retry's outcome is unknown. If
+         * an intact replica takes over, that one decides instead. order_break keeps later requests
+         * from overtaking this one. */
         bool retry = (req->flags & APPEND_RETRY) != 0 && !request_defer_corrupt(events->env);
         if (retry)
             order_break(&events->order, req);
@@ -130,7 +140,8 @@ void duplicates_refuse(struct events *events, uint32_t link, const struct msg_ap
     }
 }
 
-/* Looks up the i-th event by its id, and then by its alternative id if netd has sent one. */
+/* Looks up the i-th event by its id, and then by its alternative id, which an older form of its
+ * idempotency key gives, if netd has sent one. */
 static enum err find_event(struct events *events, const struct msg_append_req *req, uint32_t i,
                            struct event_view *ret_stored)
 {
@@ -229,7 +240,8 @@ static int compare_streams(const void *a, const void *b)
     return span_compare((*one)->stream, (*other)->stream);
 }
 
-/* Judges a stored event that has a command's id. ERR_OK: this very request has stored it. */
+/* Judges a stored event that has a command's id. ERR_OK: this very request has stored it. A record
+ * that was copied from another store (`is_copy`) never counts as that. */
 static enum err judge_command(const struct command_record *asked, const struct event_view *stored)
 {
     struct command_record record;

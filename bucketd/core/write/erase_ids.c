@@ -11,7 +11,12 @@
  *
  * Those two commands then move the stream's beginning past its leading erased events, so that a
  * queue doesn't grow. Replies count only what was named. The resulting list ascends, without
- * repeats. */
+ * repeats.
+ *
+ * An erasure removes an event's content, and a trim only hides the versions below the stream's
+ * beginning, `first`. A *pending* event is one that a consumer group hasn't acknowledged. The flag
+ * DELETION_ACKNOWLEDGES stands for XACKDEL, and DELETION_DEQUEUES for that and XDELEX. ERR_AGAIN
+ * repeats the selection after a wait for the disk. */
 #include "bucketd/core/write/write.h"
 
 #include <xxhash.h>
@@ -32,7 +37,7 @@ struct sight {
     enum state state;
     uint64_t time_ms; /* the event's timestamp, or for a schedule when it is due */
     uint64_t content; /* a hash, which is the same for a schedule and its copy */
-    /* Like every copy, it is alone in its transaction, and has a time-based id. */
+    /* Like every copy, the event is alone in its transaction, and has a time-based id (UUIDv7). */
     bool may_be_copy;
 };
 
@@ -123,8 +128,8 @@ enum err erase_ids_select(struct writer *writer, uint32_t partition,
                                                                         : ERR_OK;
 }
 
-/* Erases all versions below `below`. The one outcome tells netd that this leader has understood
- * DELETION_LEADING. */
+/* Erases all versions below `below`. The one outcome tells netd, the process that serves clients,
+ * that this leader has understood DELETION_LEADING. */
 static void select_below(struct append_scratch *scratch, uint64_t below, struct deletion *deletion)
 {
     deletion->erased_below = min_u64(below, deletion->next);

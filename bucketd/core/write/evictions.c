@@ -1,7 +1,8 @@
 /* Keeps the retention settings of empty streams from filling the memory. Such a setting is *idle*.
- * The leader *evicts* it by logging it in an event of `$deletions`, under an id that follows from
- * the stream, and every replica then drops it. When the stream is refilled, every replica loads the
- * setting again by that id, in the background. timers/retentions.h has the details.
+ * The leader *evicts* it by logging it in an event of `$deletions`, the stream that logs deletions,
+ * under an id that follows from the stream, and every replica then drops it. When the stream is
+ * refilled, every replica loads the setting again by that id, in the background.
+ * timers/retentions.h has the details.
  *
  * An eviction is a permanent record, unless it is also the trim that empties the stream. So the
  * leader evicts only if all of these hold:
@@ -44,7 +45,7 @@ uint64_t evictions_turn(struct writer *writer, uint64_t now_ns)
 }
 
 /* Rule 3. A replica of version 0.4.0 would keep the evicted settings, and still have them after its
- * upgrade. */
+ * upgrade. Its heartbeats (ticks) lack `evicts`. */
 void evictions_on_tick(struct writer *writer, const struct msg_tick *tick)
 {
     struct env *env = writer->events->env;
@@ -52,6 +53,8 @@ void evictions_on_tick(struct writer *writer, const struct msg_tick *tick)
         writer->evictor.paused_until_ns = env->ops->now_ns(env) + OLD_PEER_NS;
 }
 
+/* Returns ERR_OK and the event's id if the setting is to be evicted now, and ERR_NOTFOUND if it
+ * stays. An eviction needs a stream that has had events, and a log with positions (stamps_high). */
 enum err evictions_choose(struct writer *writer, const struct retention_timer *retention,
                           const struct stream_ref *stream, struct uuid *ret_id)
 {

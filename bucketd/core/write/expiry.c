@@ -1,19 +1,26 @@
-/* Trims streams by the ages in deletion.rules, a segment at a time. aging.c measures the ages, in
- * *points*: positions, or entry indexes in a log without positions.
+/* Trims streams by the ages in deletion.rules, the configuration's retention policies, a segment at
+ * a time. aging.c measures the ages, in *points*: positions in the global order, or entry indexes
+ * in a log without positions.
  *
  * 1. Once an hour, each replica takes a *look*. It starts a new segment if the open one has events
  *    older than a sixth of the shortest age. So a segment spans little time.
  * 2. After its look, the leader takes each rule in turn, and *walks* the streams of each segment
  *    whose last event has the rule's age. It trims the rule's streams up to the segment's end, by
- *    events in `$deletions`, a few hundred streams in a step.
+ *    events in the stream `$deletions`, a few hundred streams in a step.
  * 3. A replica that was filled later, or a rule that was added later, meets segments that span more
  *    time. Once an event in such a segment has outlived its age by a fifth, a walk trims the events
  *    that are old enough.
- * 4. A trim of a locked key joins the wait queue, and the next look returns to its segment.
+ * 4. A trim of a key that a two-phase commit has locked joins the wait queue, and the next look
+ *    returns to its segment.
  *
- * No event is trimmed before its age, and events live for at most about 1.25 times their age. The
- * progress is only in memory. A new leader starts at the first segment, which is safe because
- * trimming a stream twice changes nothing. */
+ * No event is trimmed before its age, and while the leader can write, events live for at most about
+ * 1.25 times their age. The progress is only in memory. A new leader starts at the first segment,
+ * which is safe because trimming a stream twice changes nothing.
+ *
+ * For each rule, the segments below `done_below` are trimmed, and the next one up to the position
+ * `done_until`. `held_in` is 1 + the first segment with a locked key, or 0. `rule` is the current
+ * rule, or the number of rules between looks. aging_old_until returns the point up to which events
+ * have an age. */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>
@@ -317,8 +324,8 @@ static enum err find_first(struct writer *writer, const struct stream_cursor *cu
 }
 
 /* Step 4. A prepared transaction relies on its locked keys, so they can't be trimmed. The wait
- * queue may drop the trim, so the segment is noted for the next look. Returns as store_await_turn
- * does. */
+ * queue may drop the trim, so the segment is noted for the next look. Returns ERR_OK if the trim
+ * may be written, ERR_HELD if it waits, and ERR_BUSY if the queue is full. */
 static enum err await_turn(struct writer *writer, const struct stream_cursor *cursor,
                            uint64_t first)
 {

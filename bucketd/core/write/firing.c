@@ -23,12 +23,16 @@
 /* The longest sleep. It is short because the clock may be set meanwhile. */
 #define SLEEP_MS_MAX 60000U
 
+/* Returns the wall-clock time, as far as a majority of the nodes has reached it, or 0 while that is
+ * unknown. No timer is served then. */
 uint64_t firing_time_ms(const struct writer *writer)
 {
     struct env *env = writer->events->env;
     return stamps_time_ms(writer->events, env->ops->now_ns(env));
 }
 
+/* Fails the request and returns false if `count` further timers would exceed the limit. The table's
+ * backlog of changes may end some, so it is applied first. */
 bool firing_has_room(struct writer *writer, uint32_t link, uint64_t req_id, uint64_t count)
 {
     struct events *events = writer->events;
@@ -77,6 +81,7 @@ uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers
         const uint64_t due_ms = timer->at_ns / NS_PER_MS;
         if (due_ms > time_ms)
             return now_ns + (min_u64(due_ms - time_ms, SLEEP_MS_MAX) * NS_PER_MS);
+        /* A new leader's positions may be ahead of its clock, and it then waits for that. */
         const bool may_write =
             events_may_write(events) && (raft_is_alone(events->raft) || !stamps_are_ahead(events));
         const enum err err =
@@ -91,6 +96,7 @@ uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers
     return bytes > 0 ? UINT64_MAX : now_ns;
 }
 
+/* Postpones a timer whose events can't be read, with an occasional warning. */
 void firing_put_off(struct writer *writer, struct firing *firing, struct timers *timers,
                     struct timer *timer, uint64_t time_ms)
 {

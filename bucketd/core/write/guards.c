@@ -5,8 +5,10 @@
  *   all of its events were deleted.
  * - GUARD_EMPTY: the stream has no visible event.
  * - GUARD_INTACT and GUARD_KEY_INTACT: nothing of the stream, or of the partition key, was erased
- *   since the client read it at the partition's watermark `length`. In doubt, this one fails.
- * - GUARD_COMMAND: no other request has recorded the command (duplicates.c).
+ *   since the client read it, when the partition had `length` events (its *watermark*). An erasure
+ *   removes content without changing any version. In doubt, this one fails.
+ * - GUARD_COMMAND: no other request has recorded the command, a client's id for one ECOMMIT.
+ *   Otherwise the result is ERR_REPEAT.
  *
  * The first guard that fails refuses the whole transaction. The refusal waits for a proof that this
  * replica still leads, because a newer leader's log could satisfy the guard. */
@@ -87,7 +89,8 @@ static void refuse(struct events *events, uint32_t link, const struct msg_append
     }
     events->counts.conflicts += err == ERR_CHANGED;
     refusal->text = span_str(err_text(err));
-    /* netd takes a watermark in a refusal without a label for the sign of a failed condition. */
+    /* A label tells the client which guard has failed. netd, the process that serves it, takes a
+     * watermark in a refusal without a label for the sign of a failed condition. */
     if (refusal->label != 0 || err == ERR_REPEAT)
         refusal->watermark = wal_next_seq(events->wal, (uint32_t)req->partition);
     checks_refuse(events, link, refusal, true);

@@ -8,13 +8,17 @@
  * 1. A stream's first trim is recorded at once.
  * 2. Later ones wait for up to the slack. An append to the stream takes them along at no cost
  *    (events/trims.c), and so does a record for any other stream of the partition.
- * 3. With ACKED, a stream whose first event a group needs has no timer. It is *blocked* by that
- *    group, and a sweep wakes it once the group has moved on. Sweeps run only after groups have
- *    changed, and read nothing.
+ * 3. With ACKED, a stream whose first event a consumer group hasn't acknowledged has no timer. It
+ *    is *blocked* by that group, and a sweep wakes it once the group has moved on. Sweeps run only
+ *    after groups have changed, and read nothing.
  * 4. When a stream is empty, its setting may be evicted from memory (evictions.c).
  *
  * No event is trimmed before its age, and none stays for longer than the slack after it, unless a
- * group needs it. */
+ * group needs it, a two-phase commit has locked its key, or the leader can't write.
+ *
+ * A *point* is an event's position in the global order, by which ages are looked up. A stream's
+ * `ends` are its first untrimmed version and its next one. A group's *part* is its cursor and
+ * pending events in one partition. ERR_AGAIN repeats the work after a wait. */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>
@@ -247,6 +251,8 @@ static enum err look_at_expired(struct writer *writer, struct retention_timer *r
     if (err != ERR_OK)
         return err;
     const uint64_t slack_ms = slack_ms_of(retention);
+    /* `rest_until_ms` is set by an earlier trim, and `was_refilled` if the stream was empty
+     * before. */
     const bool may_wait = retention->rest_until_ms != 0 || retention->was_refilled;
     const uint64_t due_ms = may_wait ? max_u64(expiry_ms + slack_ms, retention->rest_until_ms) : 0;
     if (first == stream->ends.first) {

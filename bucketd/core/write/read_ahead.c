@@ -74,6 +74,7 @@ static void look_up_key(struct lookups *lookups, const struct msg_append_req *re
             look_up_earlier_request(lookups, req, &event);
     }
     for (list = req->guards; rec_next_guard(&list, &guard) == ERR_OK && may_go_on(lookups);)
+        /* Only these kinds compare a stream's versions. */
         if (guard.kind <= GUARD_EMPTY)
             (void)look_up_stream(lookups, req->partition, guard.stream);
 }
@@ -86,6 +87,8 @@ static void look_up_id(struct lookups *lookups, const struct uuid *id, uint64_t 
         reader_find(&events->scans, &events->append.reader, id, after, 1, &stored) == ERR_AGAIN;
 }
 
+/* Event ids are derived from a request's idempotency key. The check for duplicates also looks for
+ * those that an earlier request with the same key would have left in the stream. */
 static void look_up_earlier_request(struct lookups *lookups, const struct msg_append_req *req,
                                     const struct rec_new_event *event)
 {

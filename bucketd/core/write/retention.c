@@ -1,7 +1,7 @@
-/* Changes the retention setting of one stream. XCFGSET is a deletion (deletes.c), whose event also
- * carries the new setting as an extension. Every replica applies that to its table of timers, so
- * the setting is as durable as an event. Deleting the whole stream removes its setting in the same
- * way.
+/* Changes the retention setting of one stream, on the leader. XCFGSET (DELETION_CONFIGURE) is
+ * logged like a deletion, as an event, which also carries the new setting as an extension. Every
+ * replica applies that to its table of timers, so the setting is as durable as an event. Deleting
+ * the whole stream removes its setting in the same way.
  *
  * A first setting is refused if the bucket has no timer to spare, or if the stream doesn't exist:
  * it has no events, and no consumer group of its own.
@@ -11,6 +11,8 @@
 
 #include "bucketd/core/events/ack_floor.h"
 
+/* Returns false if the request has failed, or must wait for the disk. `deletion` has the stream's
+ * first version before the request, and its next one. They are equal if it is empty. */
 bool retention_check(struct writer *writer, uint32_t link, const struct msg_append_req *req,
                      const struct rec_deletion_ask *ask, const struct deletion *deletion)
 {

@@ -6,8 +6,8 @@
  * the schedule. A schedule therefore fires exactly once, across crashes and leader changes: either
  * the copy is in the log, or the schedule still waits.
  *
- * After a start, the table of timers first works off its backlog. No schedule fires until then,
- * because a later event may have cancelled it. */
+ * After a start, the table of timers first works off its backlog, the changes that recovery has put
+ * off. No schedule fires until then, because a later event may have cancelled it. */
 #include "bucketd/core/write/write.h"
 
 #include "bucketd/core/log/event.h"
@@ -71,7 +71,8 @@ enum err schedules_resume(struct writer *writer, const struct own_write *write)
     return fire(writer, &events->append.reader.wait, &schedule->base.timer, time_ms, &bytes);
 }
 
-/* Serves a schedule's timer, as a timer_server (write.h). */
+/* Serves a schedule's timer. ERR_OK means that it has fired or was postponed, ERR_AGAIN that it
+ * waits for the disk or the log, and ERR_FULL that the disk is full. */
 static enum err fire(struct writer *writer, struct pager_wait *wait, struct timer *timer,
                      uint64_t time_ms, uint64_t *bytes)
 {
@@ -103,7 +104,8 @@ static enum err fire(struct writer *writer, struct pager_wait *wait, struct time
     return err;
 }
 
-/* Builds the copy in the scratch memory of appends. Returns ERR_HELD if its key is locked. */
+/* Builds the copy in the scratch memory of appends. Returns ERR_HELD if a two-phase commit has
+ * locked its key. */
 static enum err prepare_copy(struct writer *writer, const struct schedule_timer *schedule,
                              uint64_t time_ms, struct msg_append_req *ret_req)
 {
@@ -129,6 +131,8 @@ static enum err prepare_copy(struct writer *writer, const struct schedule_timer 
                                                               .metadata = event.metadata,
                                                               .payload = event.payload,
                                                               .tags = event.tags});
+    /* A stored key of nil stands for the one that follows from the stream's name. The `proposal`
+     * asks for a position in the global order at the current time. */
     *ret_req =
         (struct msg_append_req){.flags = uuid_is_nil(&event.partition_key) ? APPEND_NAMES_KEY : 0,
                                 .partition = schedule->partition,

@@ -12,6 +12,8 @@
 
 #include <xxhash.h>
 
+/* `bound` is the entry's greatest size, and `later` further space to keep free. With any error but
+ * ERR_AGAIN, the request has had its reply. */
 enum err store_find_room(struct events *events, uint32_t link, const struct msg_append_req *req,
                          uint64_t bound, uint64_t later)
 {
@@ -23,6 +25,7 @@ enum err store_find_room(struct events *events, uint32_t link, const struct msg_
         return ERR_MAXSIZE;
     const enum err err = events_find_room_but(events, bound, events->holds->room + later);
     if (err != ERR_OK && err != ERR_AGAIN) {
+        /* The request may be sent again, and those behind it must not overtake it. */
         order_break(&events->order, req);
         request_fail(events->env, link, req->req_id, err,
                      "disk full, nothing was stored: free space and try again");
@@ -48,6 +51,7 @@ void store_fail_damaged(struct events *events, uint32_t link, uint64_t req_id)
                  events->config->bucket, events->damage.segment, events->damage.offset);
 }
 
+/* Fails the request and returns false if corruption hides which keys are locked (*held*). */
 bool store_knows_holds(struct events *events, uint32_t link, uint64_t req_id)
 {
     if (!events->holds->lost)
@@ -62,6 +66,9 @@ bool store_knows_holds(struct events *events, uint32_t link, uint64_t req_id)
     return false;
 }
 
+/* Stores the events in the scratch memory, with the acknowledgements for consumer groups that the
+ * first one carries, and returns the first one's sequence. The scratch's `positions` are offsets in
+ * the segment. */
 uint64_t store_events(struct writer *writer, const struct msg_append_req *req)
 {
     struct events *events = writer->events;
@@ -117,7 +124,9 @@ enum err store_own(struct writer *writer, uint32_t partition, const struct uuid 
     return ERR_OK;
 }
 
-/* Besides asking the wait queue, this keeps one waiting write in own_wait, for `status`. */
+/* Returns ERR_OK if no lock is in the way, ERR_HELD if the write must wait, and ERR_BUSY if the
+ * wait queue is full. Besides asking that queue, this keeps one waiting write in own_wait, for
+ * `status`. */
 enum err store_await_turn(struct writer *writer, const struct own_write *write)
 {
     struct own_wait *wait = &writer->own_wait;
