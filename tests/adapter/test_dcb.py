@@ -2,7 +2,11 @@
 end: contention, odd tags, lost replies, limits, erasure and projections.
 
 A DCB append may have a condition: that no event after a position matches a query of types and tags. Each test is a new
-tenant, whose positions count from 1. `proxy` records commands and can lose replies."""
+tenant, whose positions count from 1. `proxy` records commands and can lose replies.
+
+The adapter stores a tenant's DCB events in one stream, `recorder.stream`. An event's position is its version plus one,
+and its entry's id is VERSION-1. `store.admin` runs a command with all permissions. School (school.py) is the
+application, whose Join adds a student to a course unless its PLACES are taken."""
 
 import os
 import random
@@ -23,6 +27,8 @@ from support.timing import DEADLINE_S
 
 pytestmark = pytest.mark.usefixtures("dcb_env")
 
+# The server's tags can't be empty, have a comma, or exceed 255 bytes, so the adapter percent-encodes or hashes such
+# strings.
 ODD = ["a,b", "a", "b", " a", "a ", "  ", "a b", "", "%", "%2C", "%#", "a%2Cb", "OR", "TAGS", "$erased", "$entry",
        "{other}", "*", "Zoë/例😀", "line\n", "\0", "\x7f\x85\x9f", "\u2028\u202e", "\ud83d", "x" * 255, "x" * 256,
        "x" * 257, "," * 86, "é" * 128]
@@ -87,6 +93,8 @@ def test_reads_and_conditions_equal_those_of_the_memory_store(steps):
 
 
 def test_a_condition_needs_no_lookup_after_a_read(proxy):
+    """A command needs only its read (ESCAN and EQUERY), and one transaction with the condition (EUNLESS) and the
+    append."""
     school = School()
     school.do(Join("ann", "maths"))
     proxy.commands.clear()
@@ -124,6 +132,7 @@ def test_other_clients_see_ordinary_tags_as_they_are(store):
 
 
 def test_what_exceeds_a_limit_is_named_and_not_stored():
+    """The server allows 1,000 tags on an event, and as many items or types in a query. An event may have 8 MiB."""
     recorder, many = School().recorder, [f"t{number}" for number in range(1001)]
     with pytest.raises(DataError, match="1000"):
         recorder.append([tagged(), tagged(*many)])
@@ -150,6 +159,7 @@ def test_a_read_spans_several_pages():
 
 
 def test_erased_and_trimmed_events_are_skipped_and_free_their_tags(store):
+    """The trim takes ann's event, and XDEL joe's. The head still counts both."""
     recorder = School().recorder
     recorder.append([tagged("name:ann"), tagged("name:bob"), tagged("name:eve"), tagged("name:joe")])
     store.admin("XTRIM", recorder.stream, "MAXLEN", 3)

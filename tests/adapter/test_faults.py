@@ -52,6 +52,8 @@ def kill(process):
 
 
 def kill_leader(store, application):
+    """Kills the node that leads the partition in which the application tracks its progress through Bank's
+    notifications."""
     stream = application.recorder.datastore.stream("tracking", "Bank")
     partition = store.admin("ESCAN", stream, "+", "-", "COUNT", 1)["events"][0]["partition_id"]
     leader = next(bucket["leader"] for bucket in store.admin("ECLUSTER", "PARTITIONS")
@@ -95,5 +97,6 @@ def test_each_event_takes_effect_once_while_followers_and_leaders_are_killed(own
                 receipts.recorder.wait("Bank", tracked + 1, timeout=DEADLINE_S)
         finally:
             kill(follower)
+        # An aggregate's creation is its version 1, so the ledger has one event more than it has amounts.
         assert receipts.repository.get(Ledger.ID).amounts == list(range(1, account.version))
         assert len(receipts.recorder.select_events(Ledger.ID)) == account.version

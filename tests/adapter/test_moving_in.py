@@ -1,5 +1,8 @@
 """Tests the migration program of docs/guides/moving.md, which copies applications of the `eventsourcing` library from
-SQLite to SierraDB. Receipts, which follows Bank's deposits, must miss none and repeat none across the move."""
+SQLite to SierraDB. Receipts, which follows Bank's deposits, must miss none and repeat none across the move.
+
+The program's `move` copies one application's events, and `resume` lets a follower go on after the copied notifications.
+Without the SQLite settings, an application uses SierraDB, by the variables of the fixture `env`."""
 
 import re
 from pathlib import Path

@@ -3,7 +3,11 @@ cases end: ranges, erasure, odd names, lost replies and mistakes in the settings
 
 Each test is a new tenant of a shared store, with a user who may touch only its applications' streams. The user with the
 suffix "-told" may also read of erasures. The store keeps one event in streams named snapshot-trimmed*. `store.admin`
-runs a command with all permissions, and `proxy` records commands and can lose replies."""
+runs a command with all permissions, and `proxy` records commands and can lose replies.
+
+An aggregate is one stream. Its entries have the ids VERSION-1, whose versions count from 0 whatever the aggregate's own
+are. XDEL erases an event's content. The adapter reads by ESCAN, and saves by EMAPPEND. Bank and Receipts (bank.py) are
+applications with snapshots, and Receipts also tracks how far it has followed Bank."""
 
 import itertools
 import os
@@ -59,6 +63,7 @@ def test_the_examples_of_the_documents_run(tmp_path, document, env, monkeypatch)
 @pytest.mark.parametrize("samples", [25, pytest.param(500, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("numbers, erased", [(range(1, 13), []), ([0, 1, 4, 5, 6, 9, 11, 12], [0, 3, 4, 7])])
 def test_ranges_equal_those_of_the_memory_store(store, numbers, erased, samples):
+    """`numbers` are the aggregate's versions, and `erased` the indexes of the events that are erased."""
     recorder, model = Bank().recorder, POPOAggregateRecorder()
     events = stored("a", *numbers)
     recorder.insert_events(events)
@@ -167,6 +172,8 @@ def test_a_save_follows_an_erased_event(store):
 
 @pytest.mark.parametrize("name, kept", [("a", [10, 30]), ("trimmed", [30])])
 def test_an_older_snapshot_is_dropped(name, kept):
+    """A snapshot is stored only if it is newer than the last one, so 20 and the second 30 are dropped without an
+    error."""
     recorder = Bank().snapshots.recorder
     for version in 10, 30, 20, 30:
         recorder.insert_events(stored(name, version))
@@ -222,6 +229,7 @@ def test_large_binary_states_span_several_replies():
     assert recorder.select_events("a") == events
     assert recorder.select_events("a", gt=1) == events[1:]
     assert [each.state for each in recorder.select_notifications(None, 10)] == [each.state for each in events]
+    # The server's default limit for an event is 8 MiB.
     with pytest.raises(DataError, match="MAXSIZE"):
         recorder.insert_events(stored("a", 5, state=bytes(9 << 20)))
     assert versions(recorder.select_events("a", desc=True, limit=1)) == [4]
@@ -275,6 +283,7 @@ def test_the_user_is_kept_to_its_applications():
 
 
 def test_an_older_server_is_named(proxy):
+    """The proxy makes the server seem to lack ECONSISTENCY, which came with version 0.3."""
     proxy.renamed["ECONSISTENCY"] = "EUNKNOWN"
     with pytest.raises(NotSupportedError, match="must run SierraDB 0.3 or newer"):
         Bank()

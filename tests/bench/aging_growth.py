@@ -7,7 +7,10 @@ fixed rate, and check that the backlog levels off. `merges` compares what merges
 streams, schedules (delayed events) and consumers expire in rounds, and checks that memory, idle CPU time and the time
 of a start level off, and that little stays on disk.
 
-An `Age` is a store that was filled beforehand, as a scale model of one with a billion events (OLD)."""
+An `Age` is a store that was filled beforehand, as a scale model of one with a billion events (OLD).
+
+A bucket is a shard, and a sealed segment a full file of its log. A load reads all events of a stream. `settle` waits
+until the background work has ended. `model.at_most` and `at_least` record a row, with a tolerance of 5 %."""
 
 import collections
 import itertools

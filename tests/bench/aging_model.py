@@ -5,7 +5,11 @@ Events, segments and caches are all divided by the scale. So a bucket has as man
 for a billion events, and each cache holds the same share of its data. Streams have 10 events of 203 bytes, which lie
 far apart. One event in a hundred belongs to a long stream, which is in nearly every segment.
 
-A store is filled once. Each part measures a copy, in a node that has just started and has read nothing."""
+A store is filled once. Each part measures a copy, in a node that has just started and has read nothing.
+
+A bucket is a shard with its own process, a segment one file of its log, and a run a merged copy of segments that is
+sorted by stream. A position is an event's number in the order of all events. `settle` waits until the background work
+has ended. `report.paired` compares two sides round by round."""
 
 import argparse
 import contextlib

@@ -2,7 +2,11 @@
 
 The store was filled with the streams `order-N`, which have ten events each, and a few long ones, `ledger-N`. A Kind is
 a template of commands. Workload fills it in for random streams, writes the requests to a file, and lets the load
-generator bench-load send them. The cost is the rate and the latency, with the server's CPU time and reads meanwhile."""
+generator bench-load send them. The cost is the rate and the latency, with the server's CPU time and reads meanwhile.
+
+A load reads all events of a stream. IDMP and IDEMPOTENCY_KEY make the server look for a duplicate, as an EVENT_ID does.
+A marker is the extra event by which a client records a command's id. A name in braces gives a stream another one's
+partition key, which EQUERY and the condition EUNLESS search. `settle` waits until the background work has ended."""
 
 import collections
 import os

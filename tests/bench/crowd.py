@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 # An ECHO ends each request, so the end of its replies is found without parsing them.
 END, ENDED = b"ECHO finished\r\n", b"finished\r\n"
 ERROR = re.compile(rb"(?:^|\r\n)-([A-Z]+ [^\r]{1,80})")
+# Only replies below this size are searched for an error.
 ERROR_BYTES_MAX = 400
 
 # Given a client's number and its last reply, such a function returns the next request, and the units of work that a
@@ -84,6 +85,7 @@ class Crowd:
             self.disconnect(self.members.popitem()[1])
 
     def run(self, seconds: float, meanwhile: Callable[[], None]) -> Tally:
+        """Lets the clients work for so long, and returns what they completed. `meanwhile` is called each 0.1 s."""
         tally, look = Tally(), time.monotonic()
         end = look + seconds
         while (now := time.monotonic()) < end:

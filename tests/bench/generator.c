@@ -106,6 +106,7 @@ int wait_events(int epoll, struct epoll_event *events, int max)
 
 /* --- results --- */
 
+/* Samples beyond the array's size are dropped, so the percentiles are those of the first ones. */
 void samples_add(struct samples *samples, uint64_t ns)
 {
     if (samples->count < samples->max)
@@ -123,6 +124,8 @@ static uint32_t percentile(const struct samples *samples, unsigned per_thousand)
     return samples->us[(samples->count - 1) * per_thousand / 1000];
 }
 
+/* The line of JSON has `done` requests, the `events` in their replies, and `nulls`, the replies
+ * that were null. */
 void print_result(const struct samples *samples, uint64_t ns, uint64_t done, uint64_t events,
                   uint64_t nulls)
 {

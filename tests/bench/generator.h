@@ -31,6 +31,7 @@ void send_all(int fd, const char *bytes, size_t len);
 int wait_events(int epoll, struct epoll_event *events, int max);
 
 void samples_add(struct samples *samples, uint64_t ns);
-/* Sorts the samples. `ns` is how long the run took. */
+/* Sorts the samples, and prints the line of JSON. In `ns`, the run has completed `done` requests,
+ * whose replies had `events` events, and of which `nulls` were null. */
 void print_result(const struct samples *samples, uint64_t ns, uint64_t done, uint64_t events,
                   uint64_t nulls);

@@ -3,6 +3,9 @@
  *
  *   nats PORTS fill|cycle CONNECTIONS STREAMS COUNT SEED PARTS
  *
+ * `fill` appends COUNT events to the streams in turn, in pipelines. `cycle` runs COUNT cycles, each
+ * of which loads all events of a random stream, and then appends one.
+ *
  * An event stream is the subject order.PART.NUMBER of the JetStream stream ORDERS-PART, which must
  * exist. A load is one batched direct get. An append names the sequence of the last event that the
  * load has seen; if another client was faster, the cycle begins again. */

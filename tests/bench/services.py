@@ -5,7 +5,11 @@ their clients start quickly, so that changes in the machine's speed affect all. 
 
 A load reads all events of a random stream. A cycle is a load, and an append with the version that it has seen. With an
 idempotency key, the server also looks that up. Streams have ten events, which lie far apart, as if they had been
-written over days. All servers do the same number of cycles, so that their streams stay equally long."""
+written over days. All servers do the same number of cycles, so that their streams stay equally long.
+
+A bucket is a shard, a segment one file of its log, and a run a merged copy of segments that is sorted by stream.
+`settle` waits until a store's background work has ended. `bench.record` adds a result to a row, whose value is the
+result's "rate" in whatever unit. `store.append(clients, pipeline, seconds)` measures plain appends."""
 
 import contextlib
 import functools

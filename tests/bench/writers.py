@@ -45,6 +45,7 @@ class Writer:
     def append(self, client: resp.Client) -> None:
         expected = self.version if self.version >= 0 else "empty"
         sent = time.time()
+        # The event's id derives from its version, so a retry has the same one, and gets the first reply.
         reply = client.cmd(
             *("EAPPEND", self.stream, "Ev", "PARTITION_KEY", str(self.key), "EXPECTED_VERSION", expected),
             *("EVENT_ID", str(ids.event_id(self.key, self.version + 2)), "PAYLOAD", self.payload),

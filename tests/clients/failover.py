@@ -2,7 +2,11 @@
 client uses is killed, frozen or cut off; the client must go on, and each of its events must be stored once.
 
 The lines go into a program of appenders/, in place of CONNECT. It reads "STREAM TOKEN" lines, appends an event for each
-until that succeeds, and prints the event's id."""
+until that succeeds, and prints the event's id.
+
+A token is an idempotency key, and also the event's type. An id is VERSION-1. Most libraries find a node by Sentinel,
+which each node emulates. A Goal compares the time of a failover with its limit, and fails only in runs that enforce
+goals."""
 
 import contextlib
 import os

@@ -1,7 +1,13 @@
 """Tests the Go program of docs/guides/go.md, as printed but for the port, while a proxy loses its messages and another
 client changes its account. Each scenario checks what the program prints, and the amounts that are stored.
 
-The program's four commands deposit 100, withdraw 70, repeat that withdrawal, and ask for another 70."""
+The program's four commands deposit 100, withdraw 70, repeat that withdrawal, and ask for another 70.
+
+For each, it reads the account by ESCAN in pages of 100 events, and sends one ECOMMIT, even for a refusal. That commit's
+guards are the last version and a token, which notices erasures since the read. After a conflict it reads again. It
+prints one line for each command. A command's id makes it count once, also in a second run. The proxy's
+`appends_to_lose` loses so many replies, and a request that it has held back reaches the node after the program has
+ended."""
 
 import os
 import subprocess
@@ -88,6 +94,8 @@ def conflict_that_takes_the_funds(scene: Scene) -> None:
 
 
 def stale_refusal(scene: Scene) -> None:
+    """The fourth read finds 30, and the refusal's commit meets the new 40. So the withdrawal is decided again, and
+    succeeds."""
     scene.interrupt("ECOMMIT", after_reads=4, meanwhile=lambda: scene.book(40))
     scene.expect([DONE] * 4, [100, -70, 40, -70])
 
@@ -101,7 +109,8 @@ def three_pages(scene: Scene) -> None:
 
 
 def erasure_between_pages(scene: Scene) -> None:
-    """Only the first page's token shows that the last withdrawal has lost its funds."""
+    """Only the first page's token shows that the last withdrawal has lost its funds. Each command reads two pages, so
+    the seventh read is the last command's first page."""
     scene.book(40, *[0] * PAGE_EVENTS)
     scene.interrupt("ESCAN", after_reads=7, meanwhile=lambda: scene.client.ok("XDEL", ACCOUNT, "0-1"))
     scene.expect([DONE, DONE, DONE, REFUSED], [*[0] * PAGE_EVENTS, 100, -70])

@@ -45,6 +45,8 @@ def try_one(client, proxy, sender, name, fault, meanwhile):
     payer, payee, limit = (f"{name}-{part}-deleted" for part in ("payer", "payee", "limit"))
     commit(client, event(limit))
     token = state(client, limit)["token"].decode()
+    # The command's id is "pay". The guards demand that `limit` is at version 0, that nothing of it was erased since the
+    # token was read, and that no event with the tag "frozen" has the partition key of `name`.
     clauses = [("COMMAND", payer, "pay"), ("EXPECT", limit, 0), ("INTACT", limit, token),
                ("UNLESS", 3, f"{{{name}}}", "TAGS", "frozen"), event(payer), event(payee)]
     rivals = []
@@ -59,6 +61,8 @@ def try_one(client, proxy, sender, name, fault, meanwhile):
     print(json.dumps(request(*clauses)), file=sender.stdin, flush=True)
     assert select.select([sender.stdout], [], [], DEADLINE_S)[0], f"{name}: no reply"
     told = sender.stdout.readline().strip()
+    # A copy whose reply was lost is stored before anything else happens. A broken guard is the error WRONGVER, and a
+    # commit's outcome is the list of its versions.
     was_first = fault == "lose_reply_to" or meanwhile == "nothing"
     assert getattr(proxy, fault) is None, f"{name}: nothing was lost"
     assert told == ("committed" if was_first else "repeat" if rivals else "WRONGVER"), f"{name}: {told}"

@@ -1,7 +1,10 @@
 """Runs the documents' programs for Redis clients in JavaScript, Java and Go, as printed, with the pinned versions. A
 program that uses ECOMMIT runs once more through a proxy that loses its reply.
 
-Programs that are marked no-run belong to failover.py and go_page.py."""
+Programs that are marked no-run belong to failover.py and go_page.py.
+
+A snippet is a fenced block of a document. `page.run` runs one, and asserts that it prints the output that the document
+shows. ECOMMIT is the idempotent append, so a second copy must lead to that same output."""
 
 import contextlib
 import re

@@ -10,7 +10,10 @@ guarantee:
 - G4: the balances have the same sum in each snapshot.
 - G5: each reader of all events (a feed) gets exactly the stored ones, in their order.
 - G6: a restore has exactly the transactions that begin at or before its position, each of them whole.
-- G7: each retry is answered with the versions that are stored."""
+- G7: each retry is answered with the versions that are stored.
+
+Each account is a stream, whose events have the versions 0, 1, 2 and so on. A position is an event's number in the order
+of all streams' events, which `$all` has. A snapshot is an operation that has read the lengths of all accounts."""
 
 import bisect
 import graphlib
@@ -144,6 +147,8 @@ class Checker:
         for events in self.streams.values():
             for earlier, later in itertools.pairwise(events):
                 order.add(later.name, earlier.name)
+        # Real time enters the graph as a chain of the operations' end times. An operation precedes its own end, and
+        # follows the last end before its start.
         ends = sorted({one.done for one in self.effective})
         for earlier_end, later_end in itertools.pairwise(ends):
             order.add(later_end, earlier_end)
@@ -171,6 +176,7 @@ class Checker:
                 differing = sorted(set(events) ^ set(self.history.events))
                 yield f"G5: {who} has {len(events)} of {len(self.history.events)} events; it differs in {differing[:3]}"
         for name, parts in self.parts.items():
+            # An event's last two fields are its transaction's id, and that transaction's number of events.
             if {part[-2:] for part in parts} != {(parts[0].transaction_id, len(parts))}:
                 yield f"G5: the parts of {name} don't name one transaction and its events: {parts}"
         if len({event.transaction_id for event in self.history.events}) < len(self.parts):

@@ -3,7 +3,13 @@
 Tellers move money between accounts in different buckets, guarded either by WATCH or by expected versions with
 idempotency tokens. The auditor reads all accounts, the process manager reacts to each debit through a group, and two
 readers follow `$all`. Each operation enters the history before it is sent, with an unknown outcome until a reply
-settles it. `finish` adds the stored events, and returns the history for the checker."""
+settles it. `finish` adds the stored events, and returns the history for the checker.
+
+A bucket is a shard, and `$all` has all events in the order of their positions. An entry's id is VERSION-1, and XADD
+with such an id expects that version. From the base class, `roam` repeats a step at random nodes until it returns True,
+and moves on after a lost connection or a RefusedError. A Visit is its connection, whose `ask` raises RefusedError for
+errors that allow a retry (RETRIED). `enough` ends the tellers and the auditor, and `over` all clients. G7 is the
+guarantee that a retry gets its first reply."""
 
 import itertools
 import random
@@ -23,8 +29,9 @@ from support.timing import DEADLINE_S
 TELLERS, WORKERS = 3, 2
 # The pause between two operations of one client. Without it, a snapshot would never be current.
 REST_S = 0.04
-# With this configuration, a worker's events soon go to another one, and none is ever parked.
+# With this configuration, a worker's events soon go to another one, and none is ever parked as a dead letter.
 CONFIG = {"groups.lease_ms": 1000, "groups.max_deliveries": 1000}
+# The key `$et-TYPE` has all events of a type.
 GROUP = (f"$et-{DEBITED}", "receipts")
 NAMES = ("position", "stream_id", "stream_version", "event_name", "payload", "transaction_id", "transaction_events")
 FIELDS = ("FIELDS", len(NAMES), *NAMES)
@@ -181,7 +188,8 @@ class BankLoad(Load):
         return self.enough.wait(2 * REST_S)
 
     def react(self, visit: Visit) -> None:
-        """The process manager: a receipt and a fee for each debit. Only its XACK keeps it from doing so twice."""
+        """The process manager: a receipt and a fee for each debit. Only its XACK keeps it from doing so twice, because
+        a transaction fails if its XACK finds the event no longer pending."""
         key, group = GROUP
         reply = visit.ask("XREADGROUP", "GROUP", group, visit.netd, "COUNT", 4, "BLOCK", 200, "STREAMS", key, ">")
         for entry, fields in entries_of(reply):

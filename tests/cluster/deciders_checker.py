@@ -7,7 +7,10 @@ checker compares each such decision with the events that the store has in the en
 2. A refused decision has a stored match that was sent before the refusal came.
 3. The stored decisions have a serial order in which none follows an event that breaks its conditions.
 
-`blind_spots` tests the checker itself, by spoiling a correct history."""
+`blind_spots` tests the checker itself, by spoiling a correct history.
+
+A key is a partition key, within which a query searches. A position is an event's number in the order of all events.
+`begun` and `done` are the client's times of a decision's first request and first outcome."""
 
 import copy
 import graphlib

@@ -3,7 +3,12 @@ deciders_checker.py judges them.
 
 Each decision is a transaction of EUNLESS conditions and appends, on keys that lie in different buckets. It enters the
 history before it is sent. The load itself checks that a repeat gets the same outcome, and that after a refusal a read
-shows a match. `finish` adds the stored events, and returns the history for the checker."""
+shows a match. `finish` adds the stored events, and returns the history for the checker.
+
+A bucket is a shard. EQUERY reads the events of one partition key that match, and returns the position up to which it
+has looked. EUNLESS makes EXEC return null if there is a match after that position. From the base class, `roam` repeats
+a step at random nodes until it returns True, and moves on after a lost connection or a RefusedError. RETRIED are the
+errors that allow a retry. `holds` lists the transactions that still lock keys."""
 
 import itertools
 import random

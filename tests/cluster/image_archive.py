@@ -1,7 +1,11 @@
 """Checks disaster recovery with the shipped compose files, in Docker.
 
 Each case stores 2,000 events, kills the containers and deletes their volumes. After a new start, one command, `sierradb
-archive restore`, must bring back the same events from the archive or a backup, without an edit of any file."""
+archive restore`, must bring back the same events from the archive or a backup, without an edit of any file.
+
+The archive is the continuous backup, here in a folder of the host. Its `position` is the number of the last event, in
+the order of all events, up to which it is complete. An empty node that finds an archive waits, and its status names the
+command. `cluster status` says "nothing is wrong" if the cluster is healthy."""
 
 import json
 import os

@@ -2,7 +2,11 @@
 
 tests/cluster/kubernetes starts this file. Pods are local nodes (kubernetes_pods.py), and image tags are only labels.
 The script must never replace a pod while another one isn't ready, and must refuse to scale in. Each case goes on from
-the one before: the first creates three pods, stores one event in order-17, and scales out to five."""
+the one before: the first creates three pods, stores one event in order-17, and scales out to five.
+
+`cluster.turn` plays the kubelets for one step, and the pods in `cluster.broken` don't start. `cluster.replaced` records
+each replaced pod's ordinal, with the other pods that weren't ready then. Pods are replaced from the highest ordinal
+down."""
 
 import contextlib
 import shutil
@@ -92,6 +96,8 @@ def takes_back_a_broken_image(cluster, result):
 
 
 def comes_back_without_its_volumes(cluster, result):
+    """All nodes lose their data. They must stay unready until one command restores them from the archive, their
+    continuous backup."""
     wait_archived(cluster.node(0))
     for node in cluster.nodes.values():
         node.remove()

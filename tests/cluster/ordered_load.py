@@ -8,7 +8,10 @@ only their last position, and go on from it at any node. `OrderedLoad.finish` ch
 - G4: an end of the store covers all earlier acknowledgements, and later appends lie after it.
 - G5: a transaction's positions are consecutive.
 
-Other loads share the base class `Load`, and `shake`, which kills and pauses processes and makes clocks jump."""
+Other loads share the base class `Load`, and `shake`, which kills and pauses processes and makes clocks jump.
+
+netd is a node's network process, which has a new id after each restart. A bucket is a Raft group with a process of its
+own (bucketd), and the supervisor restarts both. The key `$all` has all events in their order."""
 
 import bisect
 import itertools
@@ -37,6 +40,7 @@ LEARNING_S = 2.0
 RETRIED = {"TRYAGAIN", "CLUSTERDOWN", "READONLY", "LOADING", "TIMEOUT"}
 FIELDS = ("FIELDS", 2, "position", "event_name")
 KINDS = ("netd", "bucketd", "supervisor")
+# The offsets from the true time to which `shake` sets clocks in turn.
 CLOCKS = ("+1y", "+0", "-1y", "+0")
 # Longer than an election timeout, and than netd's patience with a silent replica.
 LONG_PAUSE_S = 2.0

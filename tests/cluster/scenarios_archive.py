@@ -2,7 +2,13 @@
 
 Leaders continuously upload ("ship") their logs to the archive, here a shared directory. Its cut is the position, which
 is also a time, up to which it has a consistent state of all buckets. A bank (bank_load.py) keeps transferring money.
-Each restore must have exactly the bank's transactions up to the cut, and the cut may lag only by seconds."""
+Each restore must have exactly the bank's transactions up to the cut, and the cut may lag only by seconds.
+
+A bucket is a Raft group, and `archived` the process that uploads. The archive's files are objects, which leaders merge
+from time to time. A restore begins a new generation, a folder beside "initial". Holds are the locks of unfinished
+transactions. `trial` runs further clients: `healed` marks the end of the faults, and `finish` stops the nodes and
+checks those clients' history. `trial.goal` compares a time with its limit, and `trial.rounds(a, b)` is b only in a long
+run."""
 
 import json
 import os
@@ -160,9 +166,11 @@ def stop_in_a_merge(trial: Trial, node: ClusterNode) -> bool:
     Returns whether the pause came before the node had deleted the object's parts."""
     folder = os.path.join(url_of(trial), "initial", f"{led_by(trial.cluster, node.index)[0]:05}")
     known = set(os.listdir(folder))
+    # The sixth field of an object's name counts its merges.
     wait_for("a merge", lambda: any(name.split("-")[5] != "0" for name in set(os.listdir(folder)) - known), every=0.002)
     trial.fault(f"node {node.index} stands still")
     go_on = node.pause()
+    # A merge has about a hundred parts, so far fewer objects are left once those are deleted.
     is_in_merge = len(os.listdir(folder)) > 20
     wait_cut(next(other for other in trial.cluster.alive() if other is not node), now_ms() + 1000)
     go_on()

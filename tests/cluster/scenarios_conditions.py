@@ -2,7 +2,12 @@
 
 Deciders (deciders_load.py) compete for a few tags: each reads by a query, and appends unless a match has come since. In
 the end, each decision must be stored once or refused for a real match, and the checker must notice when the history is
-spoiled on purpose."""
+spoiled on purpose.
+
+`shake` kills and pauses each kind of process, and makes clocks jump. RESTLESS lets a node restart them without giving
+up. `blind_spots` names the spoiled histories that the checker accepts. `trial.finish` checks the history of the trial's
+own clients, which run beside the deciders. A bucket is a Raft group, and a sealed segment a full file of its log.
+`wait_placed` waits until all replicas are on the given nodes, and `cluster keep` undoes a removal."""
 
 from pathlib import Path
 

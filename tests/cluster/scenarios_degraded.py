@@ -2,7 +2,12 @@
 
 The cluster must serve all buckets again within RECOVERY_S, by moving leadership away from the disk or by a detour
 through a third node, and its status must name the cause. On narrow links, a large event must cause no election and no
-needless copies. `trial.expect` checks a result, and `trial.goal` compares a time with its limit."""
+needless copies. `trial.expect` checks a result, and `trial.goal` compares a time with its limit.
+
+A bucket is a Raft group with three replicas, KEYS[b] a partition key in bucket b, and `$all` the key with the events of
+all buckets. The trial's clients write throughout, and `trial.finish` checks that no acknowledged event is lost, doubled
+or moved. `trial.mine` and `trial.took` enter a scenario's own append and its reply into that history. `trial.gap` is a
+bucket's longest time without an acknowledged append."""
 
 import itertools
 import os
@@ -55,6 +60,7 @@ def lose_disk_speed(trial: Trial, label: str, sync_ms: int) -> None:
     gap = max(trial.gap(bucket, start, end) for bucket in range(BUCKETS))
     trial.say(f"{label}: longest write gap {gap:.2f} s, then {after / before:.2f} of the rate; status: {named}")
     trial.goal(f"{label}: appends to all buckets go on", gap, RECOVERY_S)
+    # Goals are times, so the rates are compared as the seconds that 1,000 appends take.
     trial.goal(f"{label}: 1,000 appends at {RATE_SHARE_MIN} of their rate", 1000 * MEASURED_S / max(after, 1),
                1000 * MEASURED_S / before / RATE_SHARE_MIN)
 

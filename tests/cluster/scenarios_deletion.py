@@ -2,7 +2,11 @@
 
 Each event has a mark, a numbered string in its content, for which the nodes' files are searched. Mark n is version n //
 100 of stream n % 100. No mark that `sierradb deletions` calls gone may be on any disk, and all marks that weren't
-erased must stay."""
+erased must stay.
+
+An erasure is an XDEL, whose content a later compaction removes from the files. `sierradb deletions` has a row for each,
+with the erased versions and the nodes that it waits for. `trial.goal` compares a time with its limit. `trial.finish`
+checks the history of the trial's own clients, which write meanwhile."""
 
 import json
 import random

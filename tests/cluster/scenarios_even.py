@@ -1,7 +1,11 @@
 """Tests that a store without zones is balanced, whether it began with ten nodes or has grown to them.
 
 "Even" means that the nodes' counts of replicas differ by at most one, and so do their counts of leaders. Clients work
-throughout, and may see only errors that allow a retry."""
+throughout, and may see only errors that allow a retry.
+
+A bucket is a Raft group. `command` runs `sierradb cluster WORDS`, and `wait_placed` waits until each bucket has three
+voters on the given nodes, whose directories agree. `trial.finish` checks that no acknowledged event is lost, doubled or
+moved, and `trial.goal` compares a time with its limit."""
 
 import time
 from collections import Counter

@@ -4,7 +4,10 @@ Each stream is a counter that only grows. So a history is linearizable if each r
 read had returned before it was sent, and at most what had been sent when it returned. That is checked as it goes.
 
 A read at the level `node` only has to see what its own node had acknowledged. Some of these must turn out stale, which
-shows that the check can notice staleness."""
+shows that the check can notice staleness.
+
+ECONSISTENCY sets a connection's level. A bucket is a Raft group with a process of its own, and netd is a node's network
+process. `trial.finish` checks the history of further clients, which write meanwhile."""
 
 import collections
 import contextlib
@@ -28,10 +31,12 @@ WRITE_TIMEOUT_S, RECONNECT_PAUSE_S, WRITE_PAUSE_S, READ_PAUSE_S = 2.0, 0.05, 0.0
 
 
 def length_by_id(entry_id: bytes) -> int:
+    """Returns the length of a stream that ends with this entry. An id is VERSION-1, and versions count from 0."""
     return int(entry_id.split(b"-")[0]) + 1
 
 
-# The words of a read of a partition's stream, and the stream's length by its reply.
+# The words of a read of a partition's stream, and the stream's length by its reply. ESVER returns a stream's last
+# version, and EPSEQ a partition's last sequence number, which is the same here. EPSCAN reads a partition.
 Read = tuple[Callable[[int], tuple[str, ...]], Callable[[Any], int]]
 READS: list[Read] = [
     (lambda p: ("XLEN", STREAMS[p]), int),
@@ -60,7 +65,8 @@ class Counters:
             self.acknowledged[node][p] = max(self.acknowledged[node][p], length)
 
     def wait_appends(self, when: str) -> None:
-        """Waits until each stream has had appends that were sent after this call."""
+        """Waits until each stream has had appends that were sent after this call. An append that is in flight now may
+        be stored later, so the length must grow by more than two."""
         before = dict(self.acknowledged_anywhere())
         wait_for(f"appends to every stream {when}",
                  lambda: all(length > before[p] + 2 for p, length in self.acknowledged_anywhere()))

@@ -3,7 +3,12 @@
 Two groups read the same orders (docs/guides/groups.md). Billing acknowledges in the transaction that stores its result,
 so each event must have exactly one result, in order. Shipping uses plain XACK and logs its steps: an event may come
 again, but never too early, and never after its XACK was answered. Further scenarios show that a group's state survives
-the loss of its leader, and of each disk in turn."""
+the loss of its leader, and of each disk in turn.
+
+KEY has the events of all streams `order-*`, and a group on it keeps each stream's order. A bucket is a Raft group,
+whose process is bucketd. An entry's id in a stream is VERSION-1. XNACK with FATAL parks an event as a dead letter.
+`trial` runs further clients, whose history `trial.finish` checks, and `trial.rounds` chooses a count by the run's
+length."""
 
 import collections
 import itertools
@@ -38,7 +43,9 @@ Note = Callable[[str, object], None]
 
 
 def bill(db: redis.Redis, name: str, _: Note) -> None:
-    """The process manager of docs/guides/groups.md."""
+    """Stores an invoice for each event, in one transaction with its XACK (the process manager of
+    docs/guides/groups.md). If the event is no longer pending, EXEC returns null and stores nothing, which redis-py
+    raises as WatchError."""
     for _, events in db.xreadgroup("billing", name, {KEY: ">"}, count=100, block=1000):
         for id, event in events:
             time.sleep(WORK_S)
@@ -224,6 +231,8 @@ def groups_leader_killed(trial: Trial) -> None:
         stream = ids.stream_in_partition(f"job{number}", ACTIVE + bucket)
         with trial.cluster.nodes[(leader.index + 1) % trial.cluster.count].client() as client:
             queue, ordered = (Group(client, key).create("$") for key in (stream, f"$ce-job{number}"))
+            # Each group gets 20 of 21 events, and acknowledges 10. The next leader must keep the other 10 pending, and
+            # deliver only the last event.
             client.pipeline([("XADD", stream, "*", "a", "b")] * 21)
             given = {group: [id for id, _ in group.read("c", "COUNT", 20)] for group in (queue, ordered)}
             pid = leader.child(bucket)
@@ -268,6 +277,7 @@ def groups_disks_lost(trial: Trial) -> None:
         node.start()
         trial.cluster.wait_ready(node.index)
         trial.cluster.wait_settled()
+        # This kills another node for a while, so that appends need the rebuilt node's votes.
         show_votes(trial, nodes[(node.index + 1) % len(nodes)])
         with node.client() as client:
             after = Group(client, KEY).pending(), Group(client, KEY).pending(PARKED)

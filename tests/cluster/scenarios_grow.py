@@ -2,7 +2,12 @@
 
 After each change, every bucket must have three voting replicas ("copies") on the expected nodes, and no node may keep
 the directory of another one (`wait_placed`). Clients may see only errors that allow a retry, and `trial.finish` checks
-that no event is lost or doubled. Other scenarios and the upgrade tests use this file's helpers."""
+that no event is lost or doubled. Other scenarios and the upgrade tests use this file's helpers.
+
+A bucket is a Raft group, and netd is a node's network process. `cluster add` opens a single node for others, which
+restarts its buckets, and prints the command line for the next node. `cluster remove` drains a node, and `cluster keep`
+undoes that. `trial.healed` marks the end of the faults, `trial.refusals` counts the clients' errors by code, and
+`trial.goal` compares a time with its limit. `elections` counts those that no leader has asked for."""
 
 import contextlib
 import json
@@ -26,11 +31,12 @@ from trial import Clients, Direct, Trial, percentile, scan
 from workload import ACTIVE
 
 COPIES = 3
-# How long a move may take. A busy machine needs some seconds; the goals are in the texts.
+# How long a move of replicas may take.
 GOAL_S = 60.0
 PAUSE_S_MAX = 0.5
 P99_FLOOR_S = 0.02
 RETURN_S = 10.0
+# By the run's length: how long a node may be silent before others take its replicas, and the data that is stored first.
 SILENT_MS = {"quick": 4000, "normal": 10000, "long": 10000}
 FILL_MIB = {"quick": 8, "normal": 64, "long": 1024}
 LOAD = {"nodes": 1, "writers": 8, "readers": 2, "subscribers": 4}

@@ -1,7 +1,12 @@
 """Tests the order of all events while processes fail, clocks are wrong, or a bucket has no leader.
 
 An event's position is its number in that order, and about the time of its append in nanoseconds. The first scenario
-uses the clients and checks of ordered_load.py. The nodes take their time from the majority of their clocks."""
+uses the clients and checks of ordered_load.py. The nodes take their time from the majority of their clocks.
+
+That scenario's `shake` injects the faults, and `load.finish` checks that all nodes and readers have one order, which
+agrees with the acknowledgements. A bucket is a Raft group. An ordered read merges all buckets, so it can return an
+event only when no bucket can store an earlier one. ESUB on `$ce-probe`, the streams `probe-*`, is such a read, but
+EPSUB, which follows each partition by itself, is not. `trial.finish` checks the history of the trial's own clients."""
 
 import itertools
 import random
@@ -59,6 +64,8 @@ def order_clocks(trial: Trial) -> None:
         off_s = max(off_s, begun - positions[-1] / 1e9, positions[-1] / 1e9 - time.time())
     for client in clients:
         client.close()
+    # Each append was acknowledged before the next was sent to another node, which orders them only as well as the nodes
+    # agree on the time.
     behind = sum(cause > effect for cause, effect in itertools.pairwise(positions))
     trial.say(f"positions are at most {off_s * 1000:.1f} ms off; {behind} of {count} causes are behind their effects")
     trial.expect(off_s < 1, "positions are within 1 s of the true time")

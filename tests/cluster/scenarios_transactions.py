@@ -3,7 +3,12 @@
 A bank (bank_load.py) transfers money while processes fail, and bank_checker.py judges its history and restores of its
 backups. A hold is the lock that a prepared transaction has on its keys; holds must end soon after a fault. The deciding
 bucket is the one that stores a transaction's commit record. While that has no quorum, the hold must be visible to
-clients and operators, and its return must settle the transaction atomically."""
+clients and operators, and its return must settle the transaction atomically.
+
+A bucket is a Raft group, and partition p lies in bucket p % BUCKETS. A position is an event's number in the order of
+all events. `shake` kills and pauses processes, and calls the bank's `wait_progress` after each fault. The checker
+proves the transfers atomic and serializable, and each restore a prefix of them. `trial.finish` checks the history of
+the trial's own clients, and `trial.goal` compares a time with its limit."""
 
 import json
 import os
@@ -50,6 +55,7 @@ class InspectedBank(BankLoad):
         self.faults += 1
         if self.faults % 5 == 1:
             self.time_holds()
+        # These numbers are arbitrary. The higher ones are reached only in a long run.
         elif self.faults in (2, 9, 15, 100, 303, 500):
             self.backups.append(wait_for("a backup", self.back_up, every=0.2))
         super().wait_progress(when)
@@ -158,6 +164,7 @@ def check_held(trial: Trial, here: ClusterNode, client: Client, streams: list[st
         trial.expect(named, f"{commands} is told the transaction and its bucket: {text}")
     reply = client.pipeline(transfer(free, target))[-1]
     trial.expect(isinstance(reply, Error) and reply.code != "TIMEOUT", f"a later transfer is refused: {reply!r}")
+    # An id is VERSION-1. The first transfer has stored version 0, so this must be version 1.
     reply = client.cmd("XADD", free, "*", "event_name", "Passed")
     trial.expect(reply == b"1-1", f"that one has stored nothing and holds nothing: {reply!r}")
     wait_for("the alert's metric", lambda: oldest_hold_s(here) > ALERT_S, every=0.2)
@@ -169,6 +176,7 @@ def lose_quorum(trial: Trial, here: ClusterNode, prefix: str) -> bool:
     """Takes the deciding bucket's quorum away during a transfer, and checks the hold and its end.
 
     Returns False if the node had noticed the loss before it sent the commit, so that nothing was held."""
+    # The first two streams lie in bucket 0, and the third in the last bucket, which decides.
     streams = [ids.stream_in_partition(prefix, PARTITIONS - back) for back in (BUCKETS, 2 * BUCKETS, 1)]
     source, _, target = streams
     others = [node for node in trial.cluster.nodes if node is not here]

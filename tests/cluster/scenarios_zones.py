@@ -1,7 +1,12 @@
 """Tests placement by availability zones, under load. Node i is in zone i % 3.
 
 Once all nodes have a zone, and no sooner, each bucket must get one replica in each zone. Leaders must move to
-cluster.leader_zone, remote reads must stay in the reader's zone, and appends must go on when any one zone fails."""
+cluster.leader_zone, remote reads must stay in the reader's zone, and appends must go on when any one zone fails.
+
+A bucket is a Raft group with three replicas. There are 4 unless a scenario says otherwise, and partition p lies in
+bucket p modulo their number. The trial's clients write to the first ACTIVE partitions. `trial.finish` checks that no
+acknowledged event is lost, doubled or moved, and RETRIED are the errors that allow a retry. `trial.goal` compares a
+time with its limit."""
 
 import os
 import time
@@ -74,6 +79,7 @@ def restart(trial: Trial, node: ClusterNode, keys: dict[str, str]) -> None:
 
 
 def count_moves(cluster: Cluster) -> int:
+    """Returns how often a node has logged that it gets a new replica."""
     return sum(node.log_text().count("event=copy.comes") for node in cluster.nodes)
 
 

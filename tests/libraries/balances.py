@@ -1,7 +1,10 @@
 """Keeps account balances in SQLite, as the projection of test_bank.py: `balances.py PATH URL...`.
 
 Each batch is stored in one transaction with its checkpoint, so the process may be killed at any time. The table has no
-key, on purpose: an event that is applied twice changes the sums."""
+key, on purpose: an event that is applied twice changes the sums.
+
+`$ce-account` has the events of all streams `account-*`. The checkpoint is a string from which the projection
+resumes."""
 
 import sqlite3
 import sys

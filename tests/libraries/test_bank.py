@@ -1,6 +1,10 @@
 """Tests that the three client libraries work together, and that each transfer takes effect exactly once. One bank in
 three languages: Java's commands debit, TypeScript's worker credits, and Python keeps the balances. The nodes and the
-three programs are killed and frozen in turn."""
+three programs are killed and frozen in turn.
+
+The Java program reads lines of "ID SOURCE TARGET AMOUNT", and prints each one's outcome with its id: "done" if this try
+has stored the debit, and "refused" if the balance is too low. Each credit names its debit as `causation_id`, and has
+its trace. `$ce-account` has the events of all accounts, and `$ce-folded` the snapshots that the commands keep."""
 
 import contextlib
 import itertools

@@ -1,6 +1,9 @@
 """Tests the TypeScript and Java packages as a new user gets them. They are built from the source alone, by the commands
 in their READMEs, and installed into empty projects. There the examples of the READMEs, the guides and examples/school
-must compile, and print what the documents show."""
+must compile, and print what the documents show.
+
+A snippet is a fenced block of a document, with its `body` and the `output` shown below it. A tab is one of the three
+languages' forms of an example. `Page.run` runs a snippet, and asserts that it prints that output."""
 
 import http.server
 import os
@@ -62,6 +65,7 @@ def run(script, folder, fails=False, **variables):
 
 
 def printed(document, language):
+    """Returns the document's first snippet in this language."""
     return next(one for one in doc_tables.snippets(document) if one.language == language)
 
 
@@ -253,6 +257,8 @@ def collector():
 
 @pytest.mark.parametrize("first", [0, 1], ids=["typescript", "java"])
 def test_the_school_and_the_other_one_s_report(checkout, url, collector, first):
+    """The README's first two snippets run the example in TypeScript and in Java. One fills the store and sends traces,
+    and the other must print the same report from it. As a service, the other must then react to an overdue fee."""
     folder, blocks = checkout / "examples/school", doc_tables.snippets("examples/school/README.md")
     other, report = blocks[1 - first].body.strip(), blocks[1].output.splitlines()[-1]
     run("rm -rf */report", folder)

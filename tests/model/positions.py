@@ -17,7 +17,10 @@ A position is an event's number in that order. A node proposes one from its cloc
 next free one in its lane, its share of each tick of numbers, above `high`, the highest that it has used or closed. To
 close a position is to promise a reader that no further event will lie at or below it. A bound is the log entry that
 makes such promises outlast the leader. The reader delivers up to the lowest frontier of all buckets. Old events, from
-before an upgrade, have computed positions below FLOOR. `Model.check` has the guarantees."""
+before an upgrade, have computed positions below FLOOR. `Model.check` has the guarantees.
+
+A bucket is a Raft group, and netd is a node's network process. A bucket's frontier is the position up to which the
+reader is sure to have all its events. A scene's `times` are the nodes' clocks, in positions."""
 import argparse
 import random
 import sys

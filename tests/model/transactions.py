@@ -17,7 +17,10 @@ copy of a request that arrives at any later time, a lost settle_req, an unreadab
 clock: a hold may count as overdue, and a deadline may pass, at any moment.
 
 Every state is compared with a reference store, which executes a whole transaction when its commit record is stored.
-Not modelled: reads on followers, bytes on disk, segments, erasure, limits."""
+Not modelled: reads on followers, bytes on disk, segments, erasure, limits.
+
+netd is a node's network process, which coordinates and stores nothing. A bucket is a Raft group, and a token an
+idempotency key. A position is an entry's number in the order of all buckets, up to which a restore may cut."""
 import argparse
 import sys
 from collections import deque

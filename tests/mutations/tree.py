@@ -66,6 +66,7 @@ class Tree:
         ninja("build.ninja")
 
     def mutated(self, name: str, content: bytes) -> bytes:
+        """Returns the file's content for the copy. `switched` is C that behaves as the mutation if its switch is on."""
         if name == "tests/support/timing.py":
             return content.replace(*SHORTER_DEADLINE)
         if not name.endswith(".c"):

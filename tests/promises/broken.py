@@ -1,5 +1,9 @@
 """The failures of the product's model test. The test checks four promises: nothing is lost, erased content is gone,
-limits hold, and everything that was begun ends. Each Fault is a way to break one, and `expect` raises it as Broken."""
+limits hold, and everything that was begun ends. Each Fault is a way to break one, and `expect` raises it as Broken.
+
+A trim removes a stream's oldest events, and with ACKED only those that all consumer groups have finished. An erasure
+destroys events' content. A schedule is an event that the server appends again when it is due. A guard is a condition of
+a commit. Sorted runs are merged copies of a log's full files, and a split multiplies the shards."""
 
 import enum
 

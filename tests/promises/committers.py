@@ -5,7 +5,12 @@ still as they were read, and a ticket, which names one delivery of a consumer gr
 
 A request that was stored before must be answered `committed` again, and another request for a known command `repeat`. A
 new request must meet a conflict if the model knows that one of its reads is outdated. A ticket that was given back must
-commit nothing. A conflict is never judged wrong for a new request."""
+commit nothing. A conflict is never judged wrong for a new request.
+
+`expect(condition, fault, text)` fails the test unless the condition holds. A draft is an event before it is stored, and
+an event is promised if readers must still get it. `writers.stored` checks that the log has the drafts at the replied
+versions, and that a repeat gets the first ones. `observe` and `catch_up` bring the model up to date with the store, and
+fail on any event that nobody has acknowledged."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -20,7 +25,8 @@ from .model import Draft, Event, Stream
 
 @dataclass(frozen=True)
 class Read:
-    """What a decision has seen of a stream."""
+    """What a decision has seen of a stream. The guard EXPECT demands that `last` is still its last version, and INTACT
+    that nothing was erased since the read that gave the `token`."""
 
     stream: Stream
     last: int | None

@@ -3,7 +3,11 @@ differ, by piping `sierradb tail` into `sierradb append` (docs/reference/command
 
 After each run, the copy must have each of the source's events with the same id, version and content, no stream may be
 longer than the source's, and each command must count as a repeat. Erasures that are repeated in the copy must take the
-same events there."""
+same events there.
+
+A command is an application's id in an ECOMMIT, which the store recognises when it comes again. An erased event has the
+type `$erased`, and an event is promised if readers must still get its content. A position is an event's number in the
+order of all events. `expect(condition, fault, text)` fails the test unless the condition holds."""
 
 import shutil
 import subprocess

@@ -5,7 +5,12 @@ delay, whose copy is appended when it is due. An event is promised if readers mu
 
 An event is marked `is_erased` if the request has certainly taken it, and `may_be_erased` if that depends on a race.
 Trims are judged by history.py. Once the store reports all erasures as gone, the files of the data directories and the
-archive are searched for each erased event's secret, a part of its payload."""
+archive are searched for each erased event's secret, a part of its payload.
+
+`catch_up` adds a partition's new events to the model. `observe` also learns where a stream starts now, and fails if a
+promised event has gone that no requested trim or retention policy covers. With ACKED, a removal must spare what a
+consumer group still needs. `expect(condition, fault, text)` fails the test unless the condition holds. An entry's id is
+VERSION-1, and a position is about the nanoseconds of an append."""
 
 import contextlib
 import os
@@ -96,6 +101,7 @@ def mark_erased(event: Event, is_certain: bool = True) -> None:
         twin.is_erased |= is_certain and event.is_promised and twin.is_promised and not event.stream.retentions()
         twin.may_be_erased = True
     for before in event.stream.events[:event.version][-1:]:
+        # An id that the server has chosen is a UUID of version 7.
         was_overdue = before.is_schedule and before.due_ms <= event.position // 10**6
         before.may_be_erased |= was_overdue and uuid.UUID(event.id.decode()).version == 7
     event.is_erased |= is_certain
@@ -164,6 +170,7 @@ def erase_person(world: World, tag: str) -> None:
     observe_all(world)
     events = [event for event in world.model.events() if tag in event.draft.tags]
     expect(not any(event.is_promised for event in events), Fault.NOT_READ, f"$tag-{tag}")
+    # A trimmed event can't be erased. Any erasure in its partition makes compaction remove it in time.
     for partition in {event.stream.partition for event in events if not event.is_erased}:
         marker = writers.mark(world, partition)
         erase(world, marker.stream.ref, [marker.version])

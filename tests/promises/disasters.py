@@ -4,7 +4,11 @@
 position in the global order. `restore` brings the store back to that moment, and makes the saved model the current one,
 so the later steps check that exactly its events are there. A restore also brings back content that was erased after
 that moment. The operator therefore repeats the erasures that `sierradb deletions` listed before the disaster, and
-`repeat` checks that this erases all of it again."""
+`repeat` checks that this erases all of it again.
+
+A bucket is a shard with its own log. The archive is the continuous backup, in which each restore begins a new
+generation. An event is promised if readers must still get it. `observe_all` brings the model up to date with the store,
+and `expect(condition, fault, text)` fails the test unless the condition holds."""
 
 import contextlib
 import copy
@@ -190,6 +194,7 @@ def repeat(world: World, erasures: list[tuple[str, str]], lost: Model) -> None:
 
 
 def perform(world: World, command: str, ref: str, *words: str) -> None:
+    """Sends a command that `sierradb deletions` has listed, through the step that also updates the model."""
     versions = [int(word.removesuffix("-1")) for word in words if word.endswith("-1")]
     if command == "XTRIM":
         deleters.trim(world, ref, Trim(min_id=int(words[1])))

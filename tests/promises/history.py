@@ -5,7 +5,11 @@ still get it.
 `catch_up` reads a partition's new events. They must have no gaps, and each must be an acknowledged append, a record of
 a deletion, or the copy of a schedule that was due. `observe` reads where a stream starts. Each promised event that has
 gone must be covered by a requested trim or a retention policy; a trim of acknowledged events only must also spare a
-waiting schedule and what a group needs. A violation raises Broken."""
+waiting schedule and what a group needs. A violation raises Broken.
+
+`expect(condition, fault, text)` raises it unless the condition holds. An event's draft is what a client has sent, and
+its secret a part of the payload. The records of deletions are in the stream `$deletions` of each partition, and have no
+draft. An erased event has the type `$erased`, and a plain Redis entry `$entry`. Requests are linearizable."""
 
 import itertools
 from collections.abc import Callable, Iterator, Mapping

@@ -3,7 +3,11 @@
 `harm_derived` removes, truncates or corrupts files that a bucket can rebuild from its log, or puts back an outdated
 edition from the "attic", a folder in which `remember` keeps copies. `lose_replica` takes a part of the log itself,
 which the other nodes must repair. The other steps' reads show whether anything was lost by that. `check_merged` checks
-that the background merges of sealed segments into runs, which are files sorted by stream, still catch up."""
+that the background merges of sealed segments into runs, which are files sorted by stream, still catch up.
+
+A bucket is a Raft group. Its log is a series of segments, each a directory with the file data.evts and its indexes, and
+a full one is sealed. meta.json is the node's identity. `members.settle` waits until each bucket is fully replicated,
+and `store.eventually` fails the test unless its function returns something false in time."""
 
 import contextlib
 import filecmp
@@ -26,6 +30,7 @@ HARMS = ("stale", "removed", "cut short", "corrupt")
 # What else a node can lose: a segment's data.evts, its second half or its directory, a bucket, or meta.json.
 PARTS = ("log", "half", "segment", "bucket", "meta")
 LOGS = "buckets/*/segments/0*/data.evts"
+# A few sealed segments may stay outside the runs, since a merge waits until it has several.
 UNCOVERED_SEGMENTS_MAX = 3
 
 

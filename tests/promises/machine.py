@@ -11,7 +11,11 @@ numbers, which pick from the streams, groups and requests that there are. So a f
 
 A `ref` is a stream's name as commands write it. A `draft` is an event before it is stored, with a unique number as its
 `mark`. A `schedule` is an event that was appended with a delay. `when` says whether a request is sent now, twice, or
-only by a later step, like one that the network has delayed."""
+only by a later step, like one that the network has delayed.
+
+A trim removes a stream's oldest events, and an erasure destroys their content. The keys `$all`, `$ce-`, `$et-`, `$tag-`
+and `$partition-` select all events, or those of a category, a type, a tag or a partition. A bucket is a Raft group. The
+type `$entry` stands for a plain Redis entry."""
 
 import functools
 import re
@@ -46,6 +50,8 @@ from .store import Site, Store
 
 T = TypeVar("T")
 UUID = "0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11"
+# Braces give a stream another one's partition key, or state a key. The store's retention policies trim the last two
+# streams.
 STREAMS = ("job-1", "job:2", "job-mail:3", "job", "jobs-4", "bill-{job-1}", "{job:2}note", "{" + UUID + "}job-1",
            'job:"ü" [*]', "job-" + "x" * 251, "newest-1", "aged-1")
 LAST_UNEVEN_FORMAT = 16  # a store of this data format balances its replicas only after `cluster rebalance`
@@ -66,6 +72,8 @@ whens = one_of("now", "now", "now", "now", "twice", "late")
 trims = (st.builds(Trim, max_len=one_of(0, 1, 3), acked=flags, is_approximate=flags)
          | st.builds(Trim, min_id=one_of(1, 4, 30), acked=flags))
 retentions = st.builds(Trim, max_len=one_of(None, 1, 4), max_age_s=one_of(1, HOUR_S, 30 * DAY_S, None), acked=flags)
+# A draft is drawn as (stream, type, tags, extra bytes, delay in ms). An append adds its form, the offset of its version
+# from the next one, and whether and how it trims.
 drafts = st.tuples(numbers, one_of(*TYPES, *TYPES, "$entry"), one_of((), TAGS[:1], TAGS[1:2], TAGS),
                    one_of(0, 0, 500, 9000), one_of(None, None, None, None, 0, 100, 1000, HOUR_S * 1000))
 appends = st.tuples(drafts, one_of(*writers.Append.FORMS, "XADD IDMP"), one_of(None, None, None, 0, -1),
@@ -75,6 +83,7 @@ selections = st.tuples(one_of("stream", "stream", "stream", "$ce", "$ce", "$all"
 group_settings = settings_of(LEASE=one_of([100], [0]), MAXDELIVERIES=one_of([1], [2], [0]), BACKOFF=one_of([50, 200]))
 starts = one_of("0", "0", "0", "$", 0, 3)
 clock_errors = one_of(0, 0, 2 * HOUR_S, -2 * HOUR_S, 3 * DAY_S, -40 * DAY_S, 365 * DAY_S)
+# Each number is a start that is killed after so many writes and syncs.
 first_kills = st.lists(one_of(*range(12), *range(12, 100, 6)), max_size=2)
 configs = st.fixed_dictionaries({
     "bucket.count": one_of(1, 2), "segment.compression": flags, "runs.content": one_of("events", "events", "addresses"),

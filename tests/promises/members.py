@@ -3,7 +3,11 @@
 Each step runs the operator's commands, which must succeed. The next steps go on while the replicas move, and their
 checks show whether an event was lost. `settle` checks that the moves end, with each bucket fully replicated and no
 replica on a removed node. `store.founders` are the nodes that the store began with, and `store.leaving` those that are
-removed but still run. A seed is the address through which a node joins."""
+removed but still run. A seed is the address through which a node joins.
+
+A bucket is a Raft group. `store.operate` repeats a command until it succeeds, and `store.eventually` fails the test
+unless its function returns something false in time. `store.wait_whole` waits until no node reports a problem. `cluster
+add` tells the next node's index and seed, and `cluster keep` undoes a removal."""
 
 import contextlib
 import json

@@ -8,7 +8,11 @@ what it has observed, and judges that with the model's predicates:
 - `Group.needs`: the group must still be delivered the event.
 
 A *schedule* is an event that was appended with a delay. When it fires, the server appends its *copy* as the stream's
-next event. A later event in the stream supersedes a schedule that hasn't fired."""
+next event. A later event in the stream supersedes a schedule that hasn't fired.
+
+An event's version counts within its stream, its sequence within its partition, and its position in the order of all
+events. The keys `$all`, `$ce-`, `$et-` and `$tag-` select all events, or those of a category, a type or a tag, in the
+order of positions. A trim with `acked` spares what groups need. An erasure destroys an event's content."""
 
 import fnmatch
 import hashlib
@@ -180,6 +184,7 @@ class Selection:
         return event.version if self.is_stream else event.position if self.is_ordered else event.sequence
 
     def id_of(self, number: int) -> str:
+        """Returns the Redis id for such a number. A position is split into milliseconds and the rest."""
         return "{}-{}".format(*divmod(number, 10**6)) if self.is_ordered else f"{number}-1"
 
     def __repr__(self) -> str:
@@ -220,6 +225,7 @@ class Group:
         return event.is_promised and not event.is_schedule and self.covers(event) and event not in self.finished
 
     def id_of(self, event: Event) -> str:
+        """Returns the id by which the group delivers the event. On an ordered key, that is PARTITION-(SEQUENCE + 1)."""
         if self.of.is_ordered:
             return f"{event.stream.partition}-{event.sequence + 1}"
         return self.of.id_of(self.of.number_of(event))

@@ -3,7 +3,12 @@
 The manual promises: "The commands of a connection take effect in the order sent within each bucket"
 (docs/start/concepts.md), except for ECOMMITs that have no partition key in common. `check_order` checks that by the
 events' positions and by the replies of EPSEQ, unless the pipeline had to be sent again. `apply_removals` checks that a
-removal has taken all that was sent before it. A draft is an event before it is stored."""
+removal has taken all that was sent before it. A draft is an event before it is stored.
+
+A bucket is a shard: partition p lies in bucket p modulo their number. A position is an event's number in the order of
+all events, and EPSEQ returns a partition's last sequence number. DEL and EERASE erase events, and XTRIM only removes
+them from their stream. `writers.stored` checks that the log has each append once, at its replied version.
+`expect(condition, fault, text)` fails the test unless the condition holds."""
 
 import itertools
 from collections.abc import Sequence

@@ -3,7 +3,12 @@ server which history they have read. After a restore, each must be exact, or be 
 
 A projection pages through ESCAN and remembers the positions that it has got. It must get no event twice, miss none that
 isn't deleted, and hold none that a restore has lost. RESTORED is accepted only on its first request after a restore.
-The projection then forgets all events after the checkpoint that the error names."""
+The projection then forgets all events after the checkpoint that the error names.
+
+A position is an event's number in the order of all events, and a checkpoint is POSITION@HISTORY. DELETIONS adds the
+records of deletions to the pages, and WHOLE ends them between transactions. `judged` checks each event's content
+against the model, and that the key selects it. `expect(condition, fault, text)` fails the test unless the condition
+holds."""
 
 from dataclasses import dataclass, field
 

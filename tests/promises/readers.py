@@ -3,7 +3,12 @@
 Each `by_…` function sends one kind of read, and yields what it was shown. `judged` brings the model up to date, and
 checks each shown event's content, and that the key selects it. `read_on` also checks that a reader gets no event twice
 or out of order. It and `look_up` check that no promised event is missing, which is one that was acknowledged before the
-read and isn't trimmed or erased. `expect(condition, fault, text)` fails the test unless the condition holds."""
+read and isn't trimmed or erased. `expect(condition, fault, text)` fails the test unless the condition holds.
+
+A reader counts a stream by versions, a partition by sequence numbers, and keys such as `$all` by positions, the numbers
+of the global order. ESCAN and ESUB read and follow a key, and EPSCAN and EPSUB a partition. EGET finds an event by its
+id, EQUERY those of a partition key, and EFIND searches all. `judge_content` demands the appended type and payload, or
+the type `$erased` for an event that isn't promised."""
 
 import contextlib
 from collections.abc import Callable, Iterator

@@ -4,7 +4,12 @@ docs/operate/backup.md says: by an offline backup, and a restore with --accept-l
 That happens to a copy of the node's directory, so the example goes on with all its events. An event counts as lost if
 its id occurs in the files that are taken away. Afterwards the other events must be found by their ids, appends must
 work without reusing a surviving version, and `verify` must pass. If only a sealed segment's log is lost and its indexes
-are intact, those reads and appends to new streams must work even before the rescue."""
+are intact, those reads and appends to new streams must work even before the rescue.
+
+A bucket is a shard, whose log is a series of segments, and a full segment is sealed. `what` is the part that is lost: a
+segment's file ("log"), its second "half", its directory ("segment"), a whole "bucket", or the node's meta.json
+("meta"). An event is promised if it isn't trimmed or erased, and a copy is what a delayed event appends when it is due.
+`expect(condition, fault, text)` fails the test unless the condition holds."""
 
 import shutil
 import uuid

@@ -34,6 +34,7 @@ from .model import MAX_DELIVERIES, PARTITIONS, RULES
 
 Command = Sequence[object]
 MACHINES = 5  # a store grows to so many nodes
+# Within this time, a leader has had heartbeats from the other nodes.
 HEARTBEATS_S = 0.5
 AGREEMENT_S = 3  # a leader learns from heartbeats that the other nodes' clocks were set
 NOT_STORED = ("TRYAGAIN", "UPGRADE", "LOADING", "CLUSTERDOWN", "READONLY")
@@ -69,6 +70,8 @@ class Site:
 
 
 class Moment(NamedTuple):
+    """The true time, and what the nodes' wall clock showed then."""
+
     true_s: float
     clock_ms: int
 
@@ -378,6 +381,7 @@ class Store:
             self.disk_of(node).fill(seconds)
 
     def wait_whole(self) -> None:
+        """Waits until no node's `cluster status` lists a problem."""
         for node in self.nodes:
             wait_for("nothing is wrong", lambda node=node: "nothing is wrong" in self.attempt(
                 "cluster", "status", node=node).stdout, every=0.05)

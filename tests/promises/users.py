@@ -2,7 +2,11 @@
 
 After `log_in`, the next requests are first sent as a restricted user. The server's reply, ACL DRYRUN and
 `by_the_manual`, a model of the documented rules, must agree on whether each is allowed. No reply may contain the secret
-of an event in a stream that the user can't read."""
+of an event in a stream that the user can't read.
+
+The rules are those of Redis's ACL, except that a key which begins with `$`, such as `$all`, is granted only by `*` or
+by a pattern that begins with `$`. A secret is a part of an event's payload. `expect(condition, fault, text)` fails the
+test unless the condition holds."""
 
 import fnmatch
 import itertools

@@ -3,7 +3,12 @@ has exactly what was acknowledged.
 
 A draft is an event before it is stored, and has a unique number as its mark. `stored` checks that a retry returns the
 first version of its mark, and that a new append is in the log at the version of its reply. A refused append that was
-stored anyway is found by `catch_up`, as an event that nobody acknowledged."""
+stored anyway is found by `catch_up`, as an event that nobody acknowledged.
+
+A stream's events have the versions 0, 1, 2 and so on. XADD's id is VERSION-1, and EXPECTED_VERSION names the version
+before the new one. A wrong one gets WRONGVER. The type `$entry` stands for a plain Redis entry. A copy is what a
+delayed event appends when it is due. `observe` checks that no more was trimmed than was asked for. `expect(condition,
+fault, text)` fails the test unless the condition holds."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -2,7 +2,11 @@
 
 Each function in JOBS is a job. A step is one command, and `on(BUILD, ...)` makes one that uses that build's programs. A
 job should take at most JOB_MINUTES_MAX (main.py) on 2 CPUs, with its builds. .github/workflows/full.yml lists the jobs,
-too."""
+too.
+
+A step's kind says what its tests are counted as, where CHECK counts none. Its `load` is how many CPUs it keeps busy:
+BACKGROUND gets what others leave, and WAITING half of one. `selection` names its tests, which a rerun may replace. With
+`goal_factor=1`, a test fails if it misses a time goal. Plants are deliberate bugs, which the tests must find."""
 
 import random
 

@@ -22,6 +22,7 @@ from . import processes, results
 from .step import ASAN, ROOT, Load, Step, Test
 
 BACKGROUND_NICE = 10  # against a busy CPU, such a step gets a tenth of it
+# A background step may take so many times as long before it counts as hung.
 BACKGROUND_PATIENCE = 5
 CLEANUP_S = 30  # for a step after Ctrl-C
 TAIL_LINES = 40
@@ -69,6 +70,8 @@ class Lanes:
                 self.changed.wait()
 
     def has_room(self, step: Step) -> bool:
+        """Tells whether the step may start now. The loads may exceed the CPUs by that of one waiting step. Background
+        steps have no load of their own, and get one CPU each of those that are left, but at least one runs."""
         running = [each.load for each in self.steps if each.state == "running"]
         if self.one_by_one or Load.ALONE in [step.load, *running]:
             return not running

@@ -1,7 +1,11 @@
 """Lists the steps of the short run of tests/run and of its smaller modes. Those of --full are in jobs.py.
 
 A step is one command, and `on(BUILD, ...)` makes one that uses that build's programs. Steps start in the order of their
-list. What others need comes first, then the longest, so that no CPU is idle at the end."""
+list. What others need comes first, then the longest, so that no CPU is idle at the end.
+
+A step's kind says what its tests are counted as, where CHECK counts none. Its `load` is how many CPUs it keeps busy:
+BACKGROUND gets what others leave, and WAITING half of one. `selection` names its tests, which a rerun or --changed may
+replace. `{port}` is the first of its own ports."""
 
 import os
 

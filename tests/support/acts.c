@@ -96,7 +96,8 @@ static void on_signal(int number)
     try_socket("packets", AF_PACKET, SOCK_RAW);
     note("signal", kill(getppid(), 0) == 0);
     note("trace", ptrace(PTRACE_SEIZE, getppid(), NULL, NULL) == 0);
-    /* The mount point doesn't exist, so any error but EPERM shows that mounting is allowed. */
+    /* The sandbox's seccomp filter refuses mount with EPERM. The mount point doesn't exist, so a
+     * call that passes the filter fails too, normally with ENOENT. Other errors count as DONE. */
     note("mount", mount("none", DATA_DIR "/none", "tmpfs", 0, NULL) == 0 || errno != EPERM);
     int ring = (int)syscall(SYS_io_uring_setup, 1, &params);
     note("io_uring", ring >= 0);

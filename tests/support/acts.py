@@ -14,7 +14,8 @@ from . import acts
 from .node import Node, wait_for
 
 PROGRAMS = ("sierradb-netd", "sierradb-bucketd", "sierradb-webd")
-# The acts that each program needs. Bucket 0 is the one that tries for bucketd.
+# The acts that each program needs. netd is the network process, and webd serves the console. Each bucket (a shard) has
+# its own bucketd, of which that of bucket 0 is asked: it may read its own log, but not bucket 1's.
 ALLOWED = {"sierradb-netd": {"tcp", "netlink"}, "sierradb-bucketd": {"bucket_0"}, "sierradb-webd": {"tcp"}}
 # Only Landlock denies these acts, and seccomp denies the others.
 LANDLOCKS = {"settings", "password", "bucket_0", "bucket_1", "new_file", "elsewhere", "environment", "signal"}
@@ -41,7 +42,7 @@ def done(log: str) -> dict[str, set[str]]:
 
 
 def count(log: str) -> int:
-    """Returns how many acts each program has tried."""
+    """Returns how many acts a program tries, from the first such line in the log."""
     return len(re.findall(r"=", re.search(r"^acts .*$", log, re.MULTILINE)[0]))
 
 

@@ -1,9 +1,12 @@
 """Helpers for tests of the archive, to which a node continuously uploads its logs.
 
 The first half reads an archive in a local folder, by docs/internals/archive-format.md alone and without the product's
-code. The folder has a subfolder for each generation (a restore starts a new one) and bucket. Each file there is an
-object: a header, LZ4 blocks of log entries, and a tag. Tests search those blocks for marks, which are numbers in
-payloads, to see which events the archive still has. The second half configures archiving, and waits for its state."""
+code. The folder has a subfolder for each generation (a restore starts a new one) and bucket (a shard with its own log).
+Each file there is an object: a header, LZ4 blocks of log entries, and a tag. Tests search those blocks for marks, which
+are numbers in payloads, to see which events the archive still has. The second half configures archiving, and waits for
+its state.
+
+A position is an event's number in the order of all events. An erasure removes the content of stored events."""
 
 import json
 import struct
@@ -16,7 +19,9 @@ from .node import Node, wait_for
 from .ordered import Stored, append, order_events
 from .s3 import ACCESS_KEY, SECRET_KEY, Proxy
 
+# An object begins with an envelope of 48 bytes and a header of 64, and ends with the tag.
 FRONT_BYTES, TAG_BYTES = 48 + 64, 16
+# The header of a block, which begins with its plain and its compressed length.
 BLOCK = struct.Struct("<IIQQ")
 # All other timers of the archive derive from its interval.
 QUICK = {"archive.interval_ms": 50, "segment.size_bytes": 131072, "segment.compression": False}
@@ -24,7 +29,12 @@ ARCHIVE_KEY = "6b1f0e8d2c4a47c9b3a1d5e7f9081726354a6b7c8d9e0f1a2b3c4d5e6f708192"
 
 
 class Name(NamedTuple):
-    """The numbers in the name of an object."""
+    """The hexadecimal numbers in the name of an object.
+
+    The object has the log entries in (after, last], and the chains are the log's hashes at those two entries. A later
+    object has a higher `number`. `level` counts its merges, and `position` is that of the consistent snapshot that it
+    completes, or 0. It lacks all content that the entries up to `erased_idx` erase. `size` is that of its uncompressed
+    entries, and `key_id` is 0 if it isn't encrypted."""
 
     after: int
     last: int
@@ -44,7 +54,8 @@ def name_of(path: Path | str) -> Name:
 
 
 def objects(folder: Path | str, bucket: int | None = None) -> list[Path]:
-    """Returns the objects of all generations, in the order of their entries. The node may be writing meanwhile."""
+    """Returns the objects of one bucket or of all, sorted by generation's name, bucket and first entry. The node may be
+    writing meanwhile."""
     found = Path(folder).glob(f"*/{'[0-9]*' if bucket is None else f'{bucket:05}'}/0*")
     return sorted(path for path in found if path.suffix != ".part")
 
@@ -135,12 +146,13 @@ def gauge(node: Node, name: str) -> float:
 
 
 def deletions(node: Node) -> list[dict[str, Any]]:
-    """Returns the erasures that `sierradb deletions` lists."""
+    """Returns the rows of `sierradb deletions`, except for those of XTRIM."""
     rows = map(json.loads, node.cli("deletions", "--json", "-d", node.dir, check=False).stdout.splitlines())
     return [row for row in rows if row["command"].split()[0] != "XTRIM"]
 
 
 def archiving(url: object, **more: object) -> dict[str, Any]:
+    """Returns settings that archive to this URL every 50 ms. `more` has further keys, without "archive."."""
     return QUICK | {"archive.url": url} | {f"archive.{key}": value for key, value in more.items()}
 
 
@@ -155,6 +167,7 @@ def fill_archive(node: Node, rounds: int, count: int, payload: str = "x" * 1000)
 
 
 def bucket_of(config: dict[str, Any]) -> str:
+    """Returns the name of the S3 bucket in these settings."""
     return config["archive.url"].split("/")[2]
 
 

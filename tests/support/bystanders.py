@@ -1,6 +1,10 @@
 """Readers that wait for events which never come, of every kind, and appends beside them.
 
-Tests compare the node's CPU time for the same appends with and without such readers, to see what idle readers cost."""
+Tests compare the node's CPU time for the same appends with and without such readers, to see what idle readers cost.
+
+ESUB and EPSUB subscribe to a key or to partitions, of which a node has 32 by default. The key `$all` has all events,
+and `$tag-`, `$ce-` and `$et-` those of a tag, a category (a stream's name up to its first dash) or an event type. A
+subscriber with `WINDOW 1` gets one event, and no more because it never acknowledges."""
 
 import contextlib
 import ctypes

@@ -34,6 +34,7 @@ class Clocks:
         path.write_bytes(bytes(16))
         with path.open("r+b") as file:
             self._offsets_ns = (ctypes.c_int64 * 2).from_buffer(mmap.mmap(file.fileno(), 0))
+        # wrapped_build runs this in place of each program, with the real one's path in $REAL.
         script = (f'export ASAN_OPTIONS="$ASAN_OPTIONS:verify_asan_link_order=0"\n'
                   f'CLOCKS="{path}" LD_PRELOAD="{library} $LD_PRELOAD" exec "$REAL" "$@"\n')
         self.build: str = wrapped_build(os.path.abspath(build or build_dir()), str(folder / "build"), script, script,

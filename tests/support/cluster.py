@@ -1,7 +1,9 @@
 """Cluster starts, watches and kills the nodes of a test. Functions configure those nodes: three_nodes gives each its
 own ports on 127.0.0.1, and loopback_cluster in loopback.py gives each its own IP address.
 
-The rest of this file creates stores with an older data format, as an upgrade would find them."""
+A bucket is one Raft group. A Node made with `wait=None` isn't started, and `start(wait=False)` starts it without
+waiting for replies, which it can't give before it has a quorum. The rest of this file creates stores with an older data
+format, as an upgrade would find them."""
 
 import json
 import os
@@ -42,6 +44,9 @@ class Cluster:
         return json.loads(node.cli("cluster", "status", "--json", "-d", node.dir, check=check).stdout or "{}")
 
     def is_ok(self, index):
+        """Tells whether this node's report has the state "ok", and at least as many live nodes as the test runs. A
+        report is "ok" if it lists no problem, such as an unreachable node, a bucket without a leader, or a full
+        disk."""
         node = self.nodes[index]
         if node.process.poll() is not None:
             raise StartError(node.log_tail())
@@ -52,7 +57,7 @@ class Cluster:
         return report["state"] == "ok" and sum(each["alive"] for each in report["nodes"]) >= running
 
     def wait_ok(self, timeout=DEADLINE_S):
-        """Waits until each running node sees all nodes, a leader for each bucket, and all replicas in sync."""
+        """Waits until `is_ok` holds at each running node."""
         for index, node in enumerate(self.nodes):
             if node.process is not None:
                 wait_for(f"node {index} sees a whole cluster", lambda i=index: self.is_ok(i), timeout, 0.05)
@@ -89,12 +94,18 @@ def unstarted_cluster(start, next_port, count, config=None):
 
 
 def waited(node):
-    """Returns the result of `cluster status --wait` at this node."""
+    """Returns the report of `cluster status --wait` at this node. That command waits until there is no problem and no
+    replica is moving, and then up to 10 s for leaders that are about to move."""
     return json.loads(node.cli("cluster", "status", "--wait", "--json", "-d", node.dir).stdout)
 
 
 def make_older(nodes, data_format):
-    """Creates a store of at most three nodes, and leaves it stopped, as if a version with this format had done so."""
+    """Creates an empty store, and leaves it stopped, as if a version with this data format had done so.
+
+    meta.json records the format. A new store also has a membership list there, in the keys `nodes`, `directory` and
+    `even`, which an older version didn't write at its bootstrap. Without the list, a cluster has the placement of its
+    bootstrap. So there may be at most three nodes, which each hold all buckets: on more, the list has moved
+    replicas."""
     for node in nodes:
         node.start(wait=False)
     for node in nodes:
@@ -117,7 +128,7 @@ def start_older(start, data_format, config=None):
 
 def start_as_upgraded(nodes, wait_ok):
     """Starts three nodes with the first data format and one event. The event is appended before the third node starts,
-    because a cluster can't raise its format while a node is unreachable."""
+    because a cluster can't raise its format while some node hasn't been heard since the start."""
     make_older(nodes, 1)
     nodes[1].start(wait=False)
     with nodes[0].start().client() as client:

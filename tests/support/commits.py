@@ -1,4 +1,7 @@
-"""Builds ECOMMIT requests and the reads that precede them, for tests that use no client library."""
+"""Builds ECOMMIT requests and the reads that precede them, for tests that use no client library.
+
+ECOMMIT stores the events of its clauses atomically, if its guards hold. The id after REQUEST is its idempotency key. A
+bucket is a shard, and a position is an event's number in the order of all events."""
 
 import uuid
 
@@ -25,11 +28,14 @@ def commit(client, *clauses, id=None):
 
 
 def state(client, stream, start="-", *options):
+    """Scans a stream from `start`. STATE adds what ECOMMIT's guards need: the stream's `first` and `last` version, and
+    a `token` by which a commit notices later erasures."""
     return client.ok("ESCAN", stream, start, "+", "STATE", "FIELDS", 1, "stream_version", *options)
 
 
 def deliver(client, key, consumer="c", count=1):
-    """Reads new events of the group g, and returns rows of [ticket, deliveries, [stream, version, position]]."""
+    """Reads new events of the group g, and returns rows of [ticket, deliveries, [stream, version, position]]. A ticket
+    identifies one delivery, for its acknowledgement."""
     reply = client.ok("XREADGROUP", "GROUP", "g", consumer, "COUNT", count, "FIELDS", 3, "stream_name",
                       "stream_version", "position", "STREAMS", key, ">")
     return reply[key] if reply else []

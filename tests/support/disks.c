@@ -1,5 +1,5 @@
 /* Loaded into a node's processes (LD_PRELOAD), this library makes their disk full for a while,
- * delays its syncs, or stops it after a number of writes and syncs, so that each further one hangs.
+ * delays its data syncs, or stops it after a number of writes and syncs, so that further ones hang.
  * A test chooses the fault at any time, through the file that the variable DISK names (disks.py).
  * The file is mapped at the start, because the process's sandbox forbids opening it later. */
 #include <dlfcn.h>
@@ -120,6 +120,7 @@ int fdatasync(int fd)
     return NEXT(fdatasync)(fd);
 }
 
+/* A bucket uses this call for writes that sync. It is delayed, but neither counted nor refused. */
 ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off64_t offset, int flags)
 {
     delay_sync();

@@ -6,7 +6,8 @@
     disk.stop_after(20)       # the change after the next 20 never returns
     disk.delay_syncs(1, 3)    # each sync takes 1 to 3 ms longer, also beside others
 
-The supervisor and the buckets use this disk. The command line and the archive don't."""
+The supervisor, which is a node's main process, and the buckets' processes, which write the logs, use this disk. The
+command line and the archive don't."""
 
 import ctypes
 import mmap

@@ -5,6 +5,7 @@ from urllib.parse import unquote_to_bytes
 
 from .resp import Client, NullArray, as_dict
 
+# The pseudo-consumer that holds a group's dead letters.
 PARKED = "$parked"
 Entry = tuple[str, dict[str, bytes]]  # its id, and its fields
 
@@ -66,6 +67,7 @@ class Group:
         return [(id.decode(), idle, deliveries) for _, frames in keys for id, _, idle, deliveries in frames]
 
     def delay(self, ms: int, id: str, mode: str = "FAIL") -> int:
+        """Gives a pending event back, to be delivered again after `ms`. `mode` is as for `nack`."""
         return self.client.ok("XNACK", self.key, self.name, mode, "IDS", 1, id, "DELAY", ms)
 
     def reading(self, consumer: str, *options: object, start: str = ">") -> tuple[object, ...]:
@@ -76,7 +78,7 @@ class Group:
         return entries_of(self.client.ok(*self.reading(consumer, *options, start=start)))
 
     def read_all(self, consumer: str) -> list[Entry]:
-        """Reads until a reply is empty, because one reply has only the events of one bucket."""
+        """Reads until a reply is empty, because one reply has only the events of one bucket (a shard)."""
         found: list[Entry] = []
         while more := self.read(consumer):
             found += more
@@ -94,6 +96,8 @@ class Group:
         return self.client.ok("XACK", self.key, self.name, *ids)
 
     def nack(self, mode: str, *ids: str) -> int:
+        """Gives pending events back. The mode FAIL counts the failed delivery, SILENT doesn't, and FATAL parks the
+        events as dead letters."""
         return self.client.ok("XNACK", self.key, self.name, mode, "IDS", len(ids), *ids)
 
     def pending(self, *consumer: str) -> list[Held]:

@@ -1,7 +1,8 @@
 """Stops a transaction over two buckets in the middle of its two-phase commit, so that a test can meet its lock.
 
-The transaction is a transfer from SOURCE in bucket 0 to TARGET in bucket 1. Bucket 1 decides the outcome, and its
-process is paused, so bucket 0 keeps its lock (a "hold") on SOURCE."""
+A bucket is a shard with its own process. The transaction is a transfer from SOURCE in bucket 0 to TARGET in bucket 1,
+since partition p lies in bucket p modulo their number. Bucket 1 decides the outcome, and its process is paused, so
+bucket 0 keeps its lock (a "hold") on SOURCE."""
 
 import contextlib
 import os
@@ -21,6 +22,7 @@ def held_transfer(node, *more):
     block resumes bucket 1 and waits for EXEC's reply."""
     commands = [*TRANSFER[:-1], *more, TRANSFER[-1]]
     with node.client() as client:
+        # An entry's id is VERSION-1, and a stream's first version is 0.
         assert client.pipeline(TRANSFER)[-1] == [b"0-1", b"0-1"]
         paused = node.kill_child(1, signal.SIGSTOP)
         try:

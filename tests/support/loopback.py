@@ -32,6 +32,8 @@ def host_of(machine: int) -> str:
 
 
 class Member(Node):
+    """A node that isn't started yet, and whose ports are all on `host`."""
+
     def __init__(self, folder: Path, host: str, ports: Ports, config: Mapping[str, object]) -> None:
         self.listen, self.ports = host, ports
         addresses = {"network.cluster_address": f"{host}:{ports.cluster}", "http.address": f"{host}:{ports.http}",
@@ -55,6 +57,7 @@ class Member(Node):
         report = json.loads(done.stdout) if done.stdout.startswith("{") else {"nodes": []}
         if sum(node["alive"] for node in report["nodes"]) != nodes:
             return False
+        # The state is "ok" without any problem, and "unavailable" if a bucket (a Raft group) has no leader.
         return report["state"] == "ok" if nodes == len(report["nodes"]) else report["state"] != "unavailable"
 
     @contextlib.contextmanager

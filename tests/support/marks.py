@@ -28,7 +28,8 @@ def on_disk(directory: str) -> set[int]:
 
 
 def wait_gone(node: Node) -> None:
-    """Waits until the node says of each erasure that it is on no disk."""
+    """Waits until the node says of each erasure, a command that removes events' content, that this content is on no
+    disk. Trims and retention settings aren't waited for. There must be at least one erasure."""
 
     def is_gone() -> bool:
         lines = node.cli("deletions", "--json", "-d", node.dir, check=False).stdout.splitlines()
@@ -46,6 +47,7 @@ class Marks:
         self.erased: set[int] = set()
 
     def place(self, mark: int) -> tuple[str, str]:
+        """Returns the mark's stream and its entry id, which is VERSION-1."""
         return self.streams[mark % len(self.streams)], f"{mark // len(self.streams)}-1"
 
     def kept(self) -> set[int]:

@@ -1,8 +1,9 @@
 """Helpers for tests of the global order of events.
 
-Each event has a position, which Redis's commands show as the id `MS-REST`. `append` returns what a writer was told as
-`Stored` tuples, and the other functions turn the replies of each kind of read into the same tuples. A test then
-compares what was read with the sorted list of what was written."""
+Each event has a position in that order, about the nanoseconds of its append, which Redis's commands show as the id
+`MS-REST`. The key `$all` has all events, `$ce-NAME` those of the streams `NAME-...`, and `$et-NAME` those of a type.
+`append` returns what a writer was told as `Stored` tuples, and the other functions turn the replies of each kind of
+read into the same tuples. A test then compares what was read with the sorted list of what was written."""
 
 import json
 import random
@@ -64,7 +65,7 @@ def append(client: Client, events: Iterable[tuple[str, str]], payload: str | byt
 
 
 def of_entries(entries: list[Any]) -> list[Stored]:
-    """Converts the entries of an XRANGE or XREAD reply."""
+    """Converts the entries of an XRANGE or XREAD reply. A plain Redis entry has no type, and counts as `$entry`."""
     found = []
     for entry_id, flat in entries:
         fields = dict(zip(flat[0::2], flat[1::2], strict=True))

@@ -15,7 +15,8 @@ import sys
 from .node import build_dir, first_port, port_free, process_alive, wait_for
 from .timing import DEADLINE_S
 
-# What runs a snippet of a language; {} is its file.
+# What runs a snippet of a language; {} is its file. A snippet is a fenced block (tests/doc_tables.py): `body` is its
+# text, `note` what follows the language, `output` the output that the document shows, or None, and `place` where it is.
 RUNNERS = {
     "sh": ["bash", "-euo", "pipefail", "{}"],
     "python": [sys.executable, "-u", "{}"],
@@ -76,7 +77,8 @@ class Page:
         path.chmod(0o755)
 
     def text(self, text):
-        """In all documents 9090 to 9092 are clients' ports, 9190 to 9192 those between nodes, 9290 is the console's."""
+        """Replaces the documents' ports by free ones. 9090 to 9092 are clients' ports, 9190 to 9192 those between
+        nodes, 9290 is the console's."""
         text = re.sub(r"\b9290\b", str(self.http_port), text)
         for written, first in ("909", self.ports), ("919", self.node_ports):
             text = re.sub(rf"\b{written}([0-2])\b", lambda match, first=first: str(first + int(match[1])), text)

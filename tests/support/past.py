@@ -11,6 +11,8 @@ from typing import NamedTuple
 
 # The first slot, how many there are, and the milliseconds of each.
 PERIODS = {"hour": (0, 360, 10_000), "day": (360, 288, 300_000), "week": (648, 336, 1_800_000)}
+# A slot has 43 numbers of 8 bytes: the CRC, its time, its duration, four figures, and two histograms of 18 ranges. The
+# three rings have 984 slots.
 SLOT_BYTES, MARK_BYTES, RANGES = 344, 64, 18
 MARKS_AT = 984 * SLOT_BYTES
 FILE_BYTES = MARKS_AT + 256 * MARK_BYTES

@@ -74,7 +74,8 @@ def pytest_terminal_summary(terminalreporter):
 
 @pytest.fixture
 def goal(request):
-    """goal(what, seconds, seconds_max): see timing.py."""
+    """goal(what, seconds, seconds_max) reports a measured time beside its limit. The test fails only if the time
+    exceeds the limit by the factor in SIERRADB_TEST_GOAL_FACTOR, and never if that is unset (timing.py)."""
 
     def note(what, seconds, seconds_max):
         measured = Goal(what, seconds, seconds_max)

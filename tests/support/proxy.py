@@ -10,6 +10,7 @@ import threading
 
 from .resp import Parser, encode, is_push
 
+# The commands that store events.
 APPENDS = {"XADD", "EAPPEND", "EMAPPEND", "ECOMMIT"}
 PIPELINE_GAP_S = 0.05
 
@@ -32,6 +33,7 @@ class Proxy:
         self.forgotten = 0  # so many of the first connections stay open, but their requests are dropped
         self.appends_to_lose = 0  # so many more appends or transactions lose their reply, unless they are repeats
         self.lost = []  # those requests
+        # A test may set this function, which is called right before the proxy breaks a connection on purpose.
         self.before_break = lambda: None
         self.renamed = {}  # to play a server that lacks a command
         threading.Thread(target=self.accept, daemon=True).start()

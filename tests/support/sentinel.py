@@ -14,6 +14,8 @@ GET_MASTER = "SENTINEL", "get-master-addr-by-name", "sierradb"
 
 
 class Library(NamedTuple):
+    """One library's scripts. A node plays both roles, sentinel and master, and the master's name is `sierradb`."""
+
     asks: list[str]  # sent to a sentinel, to find the master
     listens: list[str]  # sent to a sentinel: the first command subscribes, and the last one unsubscribes
     greets: list[str]  # sent to the master

@@ -20,6 +20,7 @@ README = (PACKAGE / "README.md").read_text(encoding="utf-8")
 CLIENTS = Path(ROOT, "docs", "guides", "clients.md").read_text(encoding="utf-8")
 FRAMEWORKS = CLIENTS.partition("\n## Python's eventsourcing library\n")[2].partition("\n## ")[0]
 APPLICATIONS = ["Application", "Bank", "BankAccounts", "Counters", "Receipts", "School"]
+# The users file is written before the start, so the number of tenants is fixed.
 TENANTS = 200
 
 
@@ -40,6 +41,7 @@ def shop_lines():
     guide = page.partition("\n## Permissions\n")[2]
     added = " ".join(pattern for pattern in re.findall(r"`(\S*~\S+)`", guide)
                      if not re.search("partition|command", pattern))
+    # The first pattern has the tests' random stream names, which contain "t" and 12 hexadecimal digits.
     own = "~*t" + "[0-9a-f]" * 12 + "* ~*{school} ~? ~s-* ~account-* ~person-* ~order-* ~routed-* ~$ce-* ~$et-* ~$tag-*"
     commands = re.search(r"the commands `(.*?)`", guide)[1]
     return (f"user shop on >password {own} {added} {commands}\n"
@@ -106,6 +108,7 @@ class Store:
     def environment(self, application="Application"):
         """Returns the variables of a new tenant. The application's partition is empty, so its notifications count from
         1."""
+        # The uuid is the application's partition key, and EPSEQ returns the last sequence number in its partition.
         tenant = next(tenant for tenant in self.tenants
                       if self.admin("EPSEQ", str(uuid.uuid5(NAMESPACE, f"{tenant}:{application}"))) is None)
         first = int(tenant[1:]) % len(self.nodes)

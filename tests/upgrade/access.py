@@ -2,7 +2,7 @@
 
 A released version and today's program both read the release's example files, and must show the same settings. Both then
 run one data directory in turn, under each kind of password protection. Each login attempt, by RESP or in the console,
-must have the same outcome."""
+must have the same outcome. Without a password, only the command after it must."""
 
 import http.client
 import itertools
@@ -72,7 +72,8 @@ def environments(deploy: str, secrets: str) -> Iterator[tuple[str, dict[str, str
 
 
 def check_files(old: str, build: str, result: Result) -> None:
-    """Checks that each key has the value that it had, from the same source."""
+    """Checks that each key has the value that it had, from the same source. `shown` parses the output of `config show`
+    into rows of key, value, default and source, where "-" is the source of a default."""
     programs = [os.path.join(folder, "supervisor", "sierradb") for folder in (old, build)]
     deploy = os.path.join(os.path.dirname(old), "source", "deploy")
     with tempfile.TemporaryDirectory(prefix="sierradb-secrets-") as secrets:

@@ -2,7 +2,10 @@
 
 A released version stores one event under a policy of 30 days. Today's version, started 100 days later, must count the
 event's age from the upgrade. It writes records of ages into the log, which need no newer data format: the release must
-still read the log on day 20, and after the second upgrade the event must be trimmed by day 38."""
+still read the log on day 20, and after the second upgrade the event must be trimmed by day 38.
+
+Days count from the first upgrade. A segment is one file of the log. A trim may come late, but never early, so the test
+allows some days beyond day 30."""
 
 import tempfile
 from pathlib import Path

@@ -1,7 +1,11 @@
 """Captures all that a node has stored as a list of read commands with their replies, for the upgrade tests.
 
 The list is taken from an older program, and compared with what a newer one replies. A newer one may add fields to a
-map, but never drop or change anything."""
+map, but never drop or change anything.
+
+Streams lie in partitions, chosen by their partition key, which Redis's commands take as `{KEY}stream`. EPSCAN reads a
+partition, ESCAN a stream and EGET one event, and ESVER returns a stream's last version. A parked event is a consumer
+group's dead letter."""
 
 import hashlib
 from collections.abc import Iterator
@@ -41,8 +45,8 @@ def difference(old: Any, new: Any, where: str = "") -> str:
 
 
 def corrected(words: list[str], old: Any, new: Any) -> Any:
-    """The old answer without what CHANGELOG.md lists as wrong: the lag of a group of a category or an
-    event type counted other events, too."""
+    """The old answer without what CHANGELOG.md lists as wrong: the lag of a group of a category (`$ce-`) or an event
+    type (`$et-`) counted other events, too."""
     if words[:2] != ["XINFO", "GROUPS"] or not words[2].startswith(("$ce-", "$et-")) or len(old) != len(new):
         return old
     return [{**was, "lag": min(was["lag"], now["lag"])} for was, now in zip(old, new)]

@@ -1,7 +1,11 @@
 """Tests turning the archive on during a rolling upgrade, under load.
 
 Each node gets today's version and archive.url in one restart. Only leaders upload ("ship") to the archive, so meanwhile
-the status must name the buckets that a node without it leads. In the end a restore must have what the cluster has."""
+the status must name the buckets that a node without it leads. In the end a restore must have what the cluster has.
+
+A bucket is a Raft group. `trial` runs three nodes under clients of its own, which write to the first ACTIVE partitions.
+`healed` marks the end of the faults, and `finish` stops the nodes and checks that no acknowledged event is lost,
+doubled or moved. Clients may have seen only errors that allow a retry (RETRIED)."""
 
 import os
 
@@ -38,7 +42,8 @@ def expect_restored(trial: Trial, url: str, build: str) -> None:
 
 
 def run(release: Release, seed: int, build: str, port: int, result: Result) -> None:
-    """The oldest release has no positions until a client asks for one."""
+    """Runs the upgrade. The archive needs positions, the numbers that order all events, which the oldest release's
+    store lacks until a client asks for one."""
     with trial_of(port, seed, result, config=SMALL, build=release.build()) as trial:
         nodes, url = trial.begin().cluster.nodes, os.path.join(trial.base, "archive")
         for node in nodes:

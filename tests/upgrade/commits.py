@@ -2,7 +2,11 @@
 
 An older leader would skip ECOMMIT's guards. So until the last node is upgraded, the newer commands must be refused, the
 data format must stay, and the client must fall back on older commands. At each stage and at each node, every command of
-the application must take effect exactly once."""
+the application must take effect exactly once.
+
+ECOMMIT stores events atomically if its guards, such as expected versions, hold. `db.decide(f, id)` appends what f
+returns, once for each id. The fallback records that id in a marker, an extra event. With a `scope`, the server records
+it, which has no fallback. `switch` restarts a node with another build, and waits until all replicas are in sync."""
 
 import sys
 import tempfile
@@ -58,6 +62,7 @@ class Application:
 
 
 def ask_in_vain(node, is_upgraded, result):
+    """Checks that an upgraded node refuses the newer commands, and that the client refuses a scope at any node."""
     for command in NEWER if is_upgraded else []:
         reply = ask(node, [command])
         result.expect(isinstance(reply, Error) and "upgrade it first" in reply.text, f"{command}: {reply!r}")
@@ -90,5 +95,6 @@ def run(release, build, port, result):
             with connect(node) as db:
                 result.expect(db.decide(pay, "pay 0", scope="wallet").is_repeat, "a marker counts within the scope")
                 application.work(db)
+        # After its "@", a projection's checkpoint names the store's history, which only the newer commands provide.
         result.expect("@" in application.checkpoint, "the checkpoint has got a history")
         result.expect({node.data_format() for node in nodes} == {COMMITS_FORMAT}, "all nodes have the new format")

@@ -1,7 +1,10 @@
 """Checks that applications in TypeScript and Java survive an upgrade of the server or of the library. A release's
 folder has programs on its libraries for TypeScript and Java, and what each printed then. They still compile, and print
 the same with either server and either library. A released library is compiled from the git history, with the compilers
-and dependencies that tests/libraries/build has installed."""
+and dependencies that tests/libraries/build has installed.
+
+`printed_by` runs a program against a new node of the given build, and `expect_same` compares its output with the
+file."""
 
 import io
 import os
@@ -53,7 +56,8 @@ def with_its_server(release: Release, language: str, _: str, port: int, result: 
 
 
 def record(source: str, build: str, port: int, folder: str) -> None:
-    """The libraries in `source` must be built."""
+    """Writes what the folder's programs print with this build, for later versions to compare. The libraries in `source`
+    must be built."""
     for language in SOURCES:
         printed = output(Path(folder), language, Path(source, "clients", language), build, port)
         Path(folder, f"{language}.txt").write_text(printed, encoding="utf-8")

@@ -3,7 +3,11 @@
 Each is a tar file, here called an archive, which also has the old version's replies to reads (answers.ndjson) and to
 repeated appends (again.ndjson). Today's program must give the same replies, and append where the old one ended. The old
 version must then read the result. Single nodes grow, and the new nodes must reply the same. In the end, streams are
-deleted from the old files. Some tar files hold a backup, or the product's own archive, which is restored first."""
+deleted from the old files. Some tar files hold a backup, or the product's own archive, which is restored first.
+
+An erasure removes an event's content, and leaves an event of the type `$erased`. Erasures are logged in `$deletions`. A
+mark is a numbered string in a payload, by which the files are searched. A segment is one file of a log. `compare` sends
+the recorded commands again, and accepts replies that only have further fields. `stop` also verifies the files."""
 
 import glob
 import itertools
@@ -55,6 +59,7 @@ def about(archive: str) -> dict[str, Any]:
 
 
 def open_and_append(archive: str, build: str, port: int, result: Result) -> None:
+    """Checks the recorded replies and appends with today's program. This needs no build of the old version."""
     with Directory(archive, [build], port, result) as directory:
         directory.open()
         directory.go_on()
@@ -63,6 +68,8 @@ def open_and_append(archive: str, build: str, port: int, result: Result) -> None
 
 
 def live_on(archive: str, release: Release, build: str, port: int, result: Result) -> None:
+    """Checks the recorded replies, appends and downgrades. Data with erasures then has those finished. Other data has
+    streams deleted, and if it is a single node's, it is also copied and grown."""
     with Directory(archive, [build], port, result) as directory:
         directory.open()
         is_alone, has_deletions = directory.cluster.count == 1, "marks_kept" in directory.about
@@ -83,6 +90,7 @@ def ship_on(archive: str, build: str, port: int, result: Result) -> None:
 
 
 def live_on_mixed(archive: str, release: Release, build: str, port: int, result: Result) -> None:
+    """Checks the recorded replies, appends and downgrades, with the nodes running the two versions alternately."""
     with Directory(archive, [release.build(), build], port, result) as directory:
         directory.open()
         directory.go_on_and_back(release)
@@ -171,10 +179,12 @@ class Directory:
         return answers
 
     def delete(self, answers: list[Answer]) -> None:
-        """Every third stream loses its content in all files. The others stay whole."""
+        """Deletes every third stream, if its name is plain, and checks that all its events are erased in the logs. The
+        other streams must stay intact."""
         for node in self.cluster.nodes:
             node.build = self.cluster.build
             node.config |= {"deletion.streams": "*", "deletion.within_ms": 1000}
+        # The recorded commands are `ESVER stream PARTITION_KEY key`.
         streams = sorted({(words[1], words[3]) for words, _ in answers if words[0] == "ESVER"})
         names = {name for name, _ in streams[::3] if name.isascii() and re.fullmatch(r"[\w/-]+", name)}
         self.start()
@@ -187,6 +197,7 @@ class Directory:
         erased = {event["event_id"] for page in pages for event in page["events"] if event["event_name"] == "$erased"}
         self.compare(first, kept, "before other streams were deleted")
         self.stop("after deletions")
+        # This reads the stopped nodes' files. An event's fields 1 to 3 are its id, its type and its stream.
         for logs in self.cluster.offline().values():
             events = [event for log in logs.values() for events in log.partitions().values() for event in events]
             wrong = [str(event) for event in events
@@ -241,6 +252,7 @@ class Directory:
 
     def go_back(self, release: Release, answers: list[Answer]) -> None:
         """The old version reads what today's has added, and passes over files that it doesn't know."""
+        # Only data with that many segments is sure to have got such a file, an index of event types.
         if len(self.cluster.nodes[0].segments().get(0, [])) > SEGMENTS_MIN:
             unknown = glob.glob(os.path.join(self.base, "n*", "buckets", "*", "segments", "*", "name.nidx"))
             self.result.expect(bool(unknown), "sealed segments have files with the names of their events")
@@ -300,7 +312,8 @@ class Directory:
         self.expect_none(problems, f"{os.path.basename(node.dir)} answers as {whose}")
 
     def send_again(self, node: ClusterNode) -> None:
-        """The same events get the same answer; others with their tokens are refused."""
+        """Repeats the recorded idempotent appends, which must get their first replies. An EAPPEND with the same id or
+        idempotency key, but another event type, must be refused."""
         problems = []
         with node.client() as client:
             for unit, old in self.lines("again"):
@@ -312,7 +325,8 @@ class Directory:
         self.expect_none(problems, f"appends that are sent again to node {node.index}")
 
     def go_on(self) -> None:
-        """Each stream takes its next version, each partition its next sequence, at any node."""
+        """Appends one event to each stream, through the nodes in turn. Each must get its stream's next version, and its
+        partition's next sequence number."""
         problems, answers = [], self.lines("answers")
         pages = [old["events"] for words, old in answers if words[0] == "EPSCAN" and old["events"]]
         events = [event for page in pages for event in page if event["stream_id"] != DELETIONS]

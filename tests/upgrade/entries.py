@@ -1,6 +1,10 @@
 """Generates the test data of make_directories.py: entries of all kinds that an event store has to keep.
 
-Each item is a unit: the list of commands that are stored together. A token is an event id or an idempotency key."""
+Each item is a unit: the list of commands that are stored together. A token is an event id or an idempotency key.
+
+The commands are `EAPPEND stream type OPTIONS`, and `EMAPPEND key` with several such events under one partition key.
+That key chooses a stream's partition. By default it is derived from the stream's name, or from the part in braces. An
+event's id must have its key's partition bits, which `ids.event_id` sees to."""
 
 import hashlib
 import itertools
@@ -38,6 +42,7 @@ def events() -> Iterator[list[Command]]:
     yield [["EAPPEND", "n" * 64, "N" * 255, "PAYLOAD", "the longest names"]]
     yield [["EAPPEND", "größe-名前-🔑", "Überweisung-支払い", "PAYLOAD", "naïve café"]]
     yield [["EAPPEND", "a b'c\"d$(e)\\f\n[g]*", "$(name) `of` 'event'", "PAYLOAD", "names are text"]]
+    # Timestamps are Unix milliseconds. The last one is the highest whose nanoseconds fit 64 bits.
     for time in "0", "1", "1356998400000", "4102444800000", "18446744073709":
         yield [["EAPPEND", "times", "At", "TIMESTAMP", time, "PAYLOAD", time]]
     yield [["EAPPEND", "large", "Compressed", "PAYLOAD", order * 2000, "METADATA", "metadata " * 500]]

@@ -2,7 +2,12 @@
 
 An upgrade alone must move no replica, even if nodes are replaced for it, and can be undone. The command is refused
 until the last old node is gone. Then it must even out replicas and leaders under load, and raise the data format, which
-the old version refuses."""
+the old version refuses.
+
+`trial` runs the cluster under clients of its own. `healed` marks the end of the faults, and `finish` stops the nodes
+and checks that no acknowledged event is lost, doubled or moved. Clients may have seen only errors that allow a retry
+(RETRIED). `upgrade` restarts one node with the given build. `expect_even` waits for the moves, and checks that the
+nodes' counts of replicas, and of leaders, differ by at most one."""
 
 import shutil
 

@@ -1,7 +1,10 @@
 """Tests the rise of the data format against 0.1.0, by stream names over 64 bytes, which need format 2.
 
 While any node runs 0.1.0, newer commands must be refused. That includes filters, which are stored nowhere, but which
-0.1.0 would ignore. After the rise, each program must say by name what it can't read, and which version can."""
+0.1.0 would ignore. After the rise, each program must say by name what it can't read, and which version can.
+
+The data format is a number in each node's meta.json. It rises only when something newer is stored, and only if all
+nodes are known to read it. A program refuses a directory whose format is too new for it."""
 
 import json
 import os
@@ -22,7 +25,8 @@ LONG = "tenant-7/order/" + "x" * 240
 
 
 def ask_in_vain(nodes: Iterable[ClusterNode], old: str, result: Result) -> None:
-    """While a node runs 0.1.0, none does what is newer, and today's version says which node it is."""
+    """While a node runs 0.1.0, none does what is newer, and today's version says which node it is. Each command comes
+    with the pattern of 0.1.0's own refusal. `old` is the build of 0.1.0. rolling.py calls this."""
     commands = [
         (("XADD", LONG, "*", "event_name", "TooEarly"), "ERR .* 1 and 64 "),
         (("XGROUP", "CREATE", "$all", "too-early", 0), "[A-Z]+ "),
@@ -89,6 +93,7 @@ def upgrade_the_last(cluster: Cluster, old: str, result: Result) -> None:
         asker.enough.set()
         asker.join()
     cluster.wait_settled(lag_max=0)
+    # An entry's id is VERSION-1, and versions count from 0 without gaps.
     stored = sorted(int(version.partition(b"-")[0]) for asker in askers for version in asker.stored)
     for node in cluster.nodes:
         with node.client() as client:
@@ -119,6 +124,7 @@ class Story:
         away = self.cluster.nodes[2]
         away.stop()
         self.append(0, LONG)
+        # Node 2 was last seen with today's version, so the format may rise without it.
         formats = [node.data_format() for node in self.cluster.nodes]
         self.result.expect(formats == [2, 2, 1], f"formats while node 2 is away: {formats}")
         self.join_too_old(away)

@@ -1,6 +1,11 @@
 """Tests that a cluster made by 0.1.0 can grow. It must refuse changes of membership while one of its nodes is old. It
 is upgraded under load, and then grows from three nodes to five without an error for clients. directories.py grows the
-directories of single nodes."""
+directories of single nodes.
+
+`trial` runs the cluster under clients of its own. `healed` marks the end of the faults, and `finish` stops the nodes
+and checks that no acknowledged event is lost, doubled or moved. During the upgrade, clients may see errors that allow a
+retry (RETRIED). `command` runs `sierradb cluster WORDS`, `join` starts a new node, and `wait_placed` waits until each
+bucket (a Raft group) has three voters, all on the given nodes."""
 
 from history import now
 from loaded import RETRIED, SMALL, trial_of
@@ -12,6 +17,7 @@ from trial import Trial
 
 
 def upgrade(trial: Trial, index: int, build: str) -> None:
+    """Restarts one node with this build, which may also be an older one, and waits until the cluster has settled."""
     trial.fault(f"node {index} becomes today's version")
     node = trial.cluster.nodes[index]
     node.stop()

@@ -108,7 +108,8 @@ def facts(source: str, build: str, port: int) -> Iterator[str]:
                 client.ok("XDEL", "erased", "0-1")
                 Group(client, "s").create().read("c")
                 yield from commands(client)
-            # The supervisor asks its processes once a second.
+            # The supervisor asks its five processes, the network process and four buckets, for their counters once a
+            # second.
             wait_for("all counters", lambda: run(program, f"status --json -d {node.dir}").stdout.count('"stats"') == 5)
             yield from figures(run(program, f"metrics -d {node.dir}").stdout)
             yield from routes(port + 1)
@@ -257,7 +258,8 @@ def paths(value: Any, where: str = "") -> Iterator[str]:
 
 
 def errors(source: str) -> Iterator[str]:
-    """Yields the errors with their numbers, which travel between nodes."""
+    """Yields the errors with their numbers, which travel between nodes. A row of err.def has an error's name, its code
+    for clients, and its class, which says whether a retry is safe."""
     with open(os.path.join(source, "common", "err.def"), encoding="utf-8") as file:
         for number, (_, row) in enumerate(rows(file.read(), "ERR")):
             yield f"error: {number} {row[0]}, -{row[1]}, {row[2]}"

@@ -2,7 +2,10 @@
 sealed segments. Today's version must rebuild such runs at its first start only, and again after a downgrade. Each event
 has a mark, a numbered string for which the files are searched.
 
-`python3 tests/upgrade/leftovers.py BUILD PORT`, with tests/ in PYTHONPATH and a build of 0.4.0, records the store."""
+`python3 tests/upgrade/leftovers.py BUILD PORT`, with tests/ in PYTHONPATH and a build of 0.4.0, records the store.
+
+A segment is one file of the log, a trim removes a stream's oldest events, and compaction rewrites segments without
+them. In the recorded store, 0.4.0 has trimmed and compacted the first 40 of 500 streams."""
 
 import os
 import sys
@@ -61,6 +64,8 @@ def unpacked(base: str, build: str, port: int) -> Node:
 
 
 def start_clean(node: Node, build: str, rebuilds: bool, result: Result) -> None:
+    """Starts this build, and waits until the runs have no mark that the log lacks. `rebuilds` says whether the node
+    must log that it has found outdated runs."""
     node.build = build
     logged = node.log_text().count("run.outdated") if os.path.exists(node.log_path) else 0
     node.start()

@@ -1,7 +1,11 @@
 """Records the data directories of a version that is being released, which all later ones must open (directories.py).
 
 `tests/upgrade/run --record` calls `make`. Each recipe stores one kind of data, and packs the stopped or killed nodes'
-directories into a tar file, with the replies that they gave. Its docstring names the data format that it exercises."""
+directories into a tar file, with the replies that they gave. Its docstring names the data format that it exercises.
+
+A bucket is a Raft group with one log, whose files are segments. A full segment is sealed, and gets index files. A trim
+removes a stream's oldest events, and an erasure the content of events. A mark is a numbered string by which the files
+are searched. A schedule is an event that is appended again when it is due. A parked event is a group's dead letter."""
 
 import glob
 import itertools
@@ -26,7 +30,7 @@ from support.groups import Group
 from support.marks import Marks, on_disk, wait_gone
 from support.node import wait_for
 
-# A summary stands for the first 32 segments, once there are more.
+# A summary, one index file over the first 32 segments, is written once there are more.
 SEGMENTS_MIN = 33
 SMALL = {"segment.size_bytes": 128 << 10}
 # The folders of an archive, and of the node that wrote it.
@@ -180,6 +184,7 @@ def groups(build: str, port: int, folder: str) -> None:
                     work(Group(client, key), acknowledged[key])
             unacknowledged = {}
             for key in keys:
+                # A new group gets all events of the key, of which the first one has yet to acknowledge the rest.
                 whole = Group(client, key, "whole").create()
                 unacknowledged[key] = sorted(set(whole.drain()) - set(acknowledged[key]))
                 client.ok("XGROUP", "DESTROY", key, whole.name)
@@ -244,7 +249,8 @@ def deletions(build: str, port: int, folder: str) -> None:
 
 
 def ordered(build: str, port: int, folder: str) -> None:
-    """Format 9: positions and bounds, in sealed segments and in the newest one; also of erased events."""
+    """Format 9: positions, which order all events, and the bounds on them that EPOSITION makes a bucket log, in sealed
+    segments and in the newest one; also of erased events."""
     config = SMALL | {"bucket.count": 2, "segment.compression": False, "deletion.streams": "*"}
     with Maker(build, port, folder, config=config) as maker:
         node = maker.cluster.nodes[0]
@@ -284,7 +290,7 @@ def zoned(build: str, port: int, folder: str) -> None:
 
 def transactions(build: str, port: int, folder: str) -> None:
     """Format 11: transactions over several keys, in sealed segments and in the newest one. An erasure has emptied the
-    prepares of the first ones."""
+    first ones' prepares, the log entries of their two-phase commits."""
     config = SMALL | {"bucket.count": 2, "segment.compression": False, "deletion.streams": "*"}
     with Maker(build, port, folder, config=config | {"deletion.within_ms": 1000}) as maker:
         node = maker.cluster.nodes[0]
@@ -341,7 +347,8 @@ def tagged(build: str, port: int, folder: str) -> None:
 
 
 def merged(build: str, port: int, folder: str) -> None:
-    """Format 13: sorted runs of events, some of them compressed, from which erasures have taken content."""
+    """Format 13: sorted runs, which are merged copies of sealed segments, with events, some of them compressed, from
+    which erasures have taken content."""
     config = SMALL | {"bucket.count": 1, "partition.count": 2, "deletion.streams": "*"}
     with Maker(build, port, folder, config=config | {"deletion.within_ms": 1000}) as maker:
         node, streams = maker.cluster.nodes[0], [f"cart-{number}" for number in range(40)]
@@ -382,7 +389,8 @@ def timed(build: str, port: int, folder: str) -> None:
 
 
 def commanded(build: str, port: int, folder: str) -> None:
-    """Format 15: commands in sealed segments and in the newest one, some of them erased schedules, and a lineage."""
+    """Format 15: events with the ids of ECOMMIT's commands, in sealed segments and in the newest one, some of them
+    erased schedules. Reading with AFTER stores a lineage, the history that checkpoints name."""
     config = SMALL | {"bucket.count": 1, "segment.compression": False, "deletion.streams": "*"}
     with Maker(build, port, folder, config=config | {"deletion.within_ms": 1000}) as maker:
         node, questions = maker.cluster.nodes[0], []
@@ -403,7 +411,8 @@ def commanded(build: str, port: int, folder: str) -> None:
 
 
 def divided(build: str, port: int, folder: str) -> None:
-    """Format 16: a division's marks of erasures, and a receipt with its offset."""
+    """Format 16: a restore from one bucket into four, which leaves marks for the earlier erasures in the divided logs,
+    and one later erasure."""
     config = SMALL | {"bucket.count": 1, "deletion.streams": "*"}
     with Maker(build, port, folder, config=config) as maker:
         node, backups = maker.cluster.nodes[0], os.path.join(maker.base, "backups")

@@ -1,5 +1,8 @@
 """Runs fault scenarios of tests/cluster on a cluster in which some random nodes, but not all, run a released version.
-This tests what the two versions tell each other when something fails."""
+This tests what the two versions tell each other when something fails.
+
+Each scenario injects its faults and has its own checks. It ends with `trial.finish`, which compares all that the
+clients saw with what the replicas hold. USUAL are those that run unless others are named."""
 
 import random
 

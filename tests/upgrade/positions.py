@@ -1,7 +1,9 @@
 """Tests how positions, the numbers that order all events, begin in a store of a version that had none.
 
 They begin when a command asks for one, and not before, which raises the data format. Old events get computed positions
-below FLOOR, which are the same on all replicas. New events get stored ones from FLOOR on."""
+below FLOOR, which are the same on all replicas. New events get stored ones from FLOOR on. While any node runs the old
+version, commands that need positions must be refused. `stored_until` reads a node's events as (position, type), and
+asserts that they agree with each partition's order."""
 
 from answers import Answer
 from directories import Directory
@@ -18,19 +20,25 @@ ORDER_FORMAT = 9
 
 
 def computed(answers: list[Answer]) -> list[int]:
-    """The positions of the events that the old version has shown, ascending."""
+    """Returns the positions that the old version's events must get, ascending. The formula is that of
+    common/position.h: old events begin at 2^40, and are ordered by their sequence number, and then by their partition,
+    which takes 16 bits."""
     events = [event for words, old in answers if words[0] == "EPSCAN" for event in old["events"]]
     return sorted((1 << 40) + (event["partition_sequence"] << 16) + event["partition_id"] for event in events)
 
 
 def begin_in(archive: str, build: str, port: int, result: Result) -> None:
-    """Begins positions in an old directory. Its replies must stay, its events come first, and new ones follow."""
+    """Begins positions in an old directory. Its replies must stay, its events come first, and new ones follow.
+    `archive` is a tar file with that directory, and the old version's replies to reads ("answers"). `compare` repeats
+    those reads. `send_again` repeats idempotent appends, which must get their first replies. `go_on` appends to each
+    stream, which must take its next version."""
     with Directory(archive, [build], port, result) as directory:
         directory.restore()
         directory.start()
         nodes, answers = directory.cluster.nodes, directory.lines("answers")
         old = computed(answers)
         with nodes[-1].client() as client:
+            # EPOSITION returns the store's end. Without stored positions, that lies just below the first possible one.
             result.expect(int(client.ok("EPOSITION")) == FLOOR - 1, "no position is stored")
         for node in nodes:
             result.expect(node.data_format() == ORDER_FORMAT, f"node {node.index} has the format of positions")
@@ -74,7 +82,13 @@ def upgrade(trial: Trial, release: Release, build: str) -> None:
 
 
 def begin_under_load(release: Release, seed: int, build: str, port: int, result: Result) -> None:
-    """The first ordered reads race with each other, and with the Trial's writers and subscribers."""
+    """The first ordered reads race with each other, and with the Trial's writers and subscribers.
+
+    The Trial is three nodes under clients that use no positions. `healed` marks the end of its faults, and its `finish`
+    checks that no acknowledged event is lost, doubled or moved. Those clients may have seen only errors that allow a
+    retry (RETRIED). OrderedLoad adds clients that use positions. Its `finish` checks that all nodes and readers have
+    the same events in one order, at the acknowledged positions, and that no append lies before an end that was reported
+    earlier."""
     with trial_of(port, seed, result, config=SMALL, build=release.build(), writers=8) as trial:
         nodes = trial.begin().cluster.nodes
         formats = [node.data_format() for node in nodes]

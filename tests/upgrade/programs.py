@@ -67,10 +67,12 @@ def with_todays_client(release: Release, build: str, port: int, result: Result) 
 
 
 def with_its_client(release: Release, build: str, port: int, result: Result) -> None:
+    """Runs the release's program with the release's client against today's server."""
     compare(release, HERE / release.version / "client.zip", build, port, result)
 
 
 def with_its_server(release: Release, _: str, port: int, result: Result) -> None:
+    """Runs the release's program with today's client against the release's server."""
     compare(release, ROOT / CLIENT, release.build(), port, result)
 
 

@@ -1,6 +1,10 @@
 """Tests a rolling upgrade and downgrade under load. The nodes of a released version are replaced one by one by today's
 program, and then by the released one again. Nothing may be lost, doubled or moved (tests/cluster/checker.py), and a
-retry must overcome each error that clients see. The longest pause of their appends is compared with PAUSE_S_MAX."""
+retry must overcome each error that clients see. The longest pause of their appends is compared with PAUSE_S_MAX.
+
+`trial` runs three nodes under those clients. `healed` marks the end of the faults, `finish` runs the checker, and
+`refusals` counts the clients' errors by their codes. A bucket is a Raft group. FIRST is 0.1.0, which has no TLS between
+nodes. While it runs, `ask_in_vain` checks that all nodes refuse newer commands."""
 
 import re
 

@@ -2,7 +2,10 @@
 
 An older program's compaction doesn't know runs, and would leave erased content in them. So they must hold only the
 addresses of events for as long as such a program may come back. They get content, and the data format rises, only when
-runs.content asks for it and all nodes are new. Each event has a mark, a string for which the files are searched."""
+runs.content asks for it and all nodes are new. Each event has a mark, a string for which the files are searched.
+
+A segment is one file of the log. An erasure removes an event's content, and `wait_gone` waits until the node reports
+that compaction has done so on all disks. `marks.kept()` are the marks that the test hasn't erased."""
 
 import glob
 import os
@@ -26,6 +29,7 @@ def copied(node: ClusterNode) -> set[int]:
 
 
 def switch(cluster: Cluster, node: ClusterNode, build: str, content: str | None = None) -> None:
+    """Restarts the node with this build, and sets runs.content if given. Today's version must then finish its runs."""
     node.stop()
     node.build = build
     node.config |= {"runs.content": content} if content else {}

@@ -1,6 +1,9 @@
 """Tests tags and append conditions in a cluster of two versions. An older leader would ignore both and store the event,
 so they must be refused, and leave nothing behind, until the last node is upgraded. Their first use then raises the data
-format, on which the old version doesn't start."""
+format, on which the old version doesn't start.
+
+Tags are labels of an event, and the key `$tag-NAME` has the events with one. `EUNLESS {stream} QUERY` makes a
+transaction fail if that stream's partition key has an event that matches, and EQUERY reads such events."""
 
 import glob
 import os
@@ -16,6 +19,7 @@ from support.resp import Error
 from support.timing import DEADLINE_S
 
 TAGS_FORMAT = 12
+# `on_disk` searches a node's files for strings of this form.
 TAG = "<mark 1>"
 STREAMS = [f"course-{number}" for number in range(16)]
 PLAIN = ("XADD", STREAMS[0], "*", "event_name", "Opened")

@@ -1,6 +1,8 @@
 """Tests transactions over several partition keys in a cluster of two versions. They must be refused, and leave nothing
 behind, until the last node is upgraded. Their first use then raises the data format, on which the old version doesn't
-start."""
+start.
+
+Each stream here has its own partition key, so an EXEC that writes or watches several is a two-phase commit."""
 
 import glob
 import json
@@ -51,6 +53,7 @@ def ask_in_vain(cluster: Cluster, release: Release, old_format: int, result: Res
         replies = [execute(node, [stream, stream]) for stream in STREAMS]
         result.expect(all(isinstance(reply, list) for reply in replies), f"transactions of one key: {replies}")
         cluster.wait_settled(lag_max=0)
+        # "transaction" is an ordinary append. A two-phase commit would have logged entries of the other kinds.
         kinds = entry_kinds(node)
         result.expect("transaction" in kinds and not kinds & {"prepare", "settled", "bound"}, f"its logs have {kinds}")
     result.expect({node.data_format() for node in cluster.nodes} == {old_format}, "the format stays")

@@ -1,7 +1,10 @@
 """Tests schedules, delays, group settings and retention in a cluster of two versions.
 
 An older leader would ignore them, so they must be refused until the last node is upgraded. Then they must hold while
-each node is restarted, as in the next upgrade. The store begins with two jobs, both pending for the consumer ann."""
+each node is restarted, as in the next upgrade. The store begins with two jobs, both pending for the consumer ann.
+
+A schedule is an event with `delay` or `due`, which the server appends to its stream again when it is due. An entry's id
+is VERSION-1. `ask` sends commands on a new connection, and returns the last reply."""
 
 import tempfile
 
@@ -59,6 +62,8 @@ def ask_in_vain(cluster: Cluster, release: Release, old_format: int, result: Res
 
 
 def restart_while_schedules_fall_due(cluster: Cluster, build: str, result: Result) -> None:
+    """Checks that each schedule fires once and not early, as version 1 of its stream. The backoff and the delayed job
+    that NEWER has set must survive."""
     due: dict[str, int] = {}
     for node in cluster.nodes:
         more = {f"deadline-{node.index}-{n}": now_ms() + 20 * n for n in range(100)}

@@ -1,6 +1,11 @@
 """Tests a rolling upgrade under load in which each node gets node.zone with the new version. Until the last one runs
 it, the others must say what they wait for, no replica may move, and the data format must stay. Then each bucket must
-get a replica in each zone."""
+get a replica in each zone.
+
+A bucket is a Raft group, and node i is in zone i % 3. `holdings` returns the (bucket, node) pairs of all replicas, and
+`wait_spread` checks that each bucket has exactly one in each zone. `trial` runs the cluster under clients of its own:
+`finish` checks that no acknowledged event is lost, doubled or moved. They may have seen only errors that allow a retry
+(RETRIED)."""
 
 from growth import upgrade
 from loaded import RETRIED, SMALL, trial_of

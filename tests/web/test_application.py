@@ -1,4 +1,10 @@
-"""The console with an application: traffic, projections, reasons, schedules, and categories."""
+"""Tests in a browser what the console shows of an application: its projections' lag, its schedules, the reasons of
+failed events, a category's events, and the traffic of other nodes.
+
+A projection is a reader that names itself by READER. In `bank`, "balances" has read to the store's end, and the one
+named MARKUP began at 0. A schedule is an event with a delay. XNACK with FATAL parks an event as a dead letter.
+`$ce-account` has the 60 events of the streams `account-*`. LOOKS runs a test in a wide and a narrow window, and
+`check_screen` checks accessibility and width."""
 
 import pytest
 from browser import LOOKS, check_screen, go

@@ -1,5 +1,9 @@
 """Tests the console's screen Cluster in a browser, while nodes join, leave and fail, get zones, and split their
-buckets. `findings` lists violations of accessibility, and a Gate holds a split up until it is opened."""
+buckets. `findings` lists violations of accessibility, and a Gate holds a split up until it is opened.
+
+A bucket is a Raft group, of which a store has 4. `cluster add` opens a single node for others. During a split, the new
+buckets' processes are called staged-N, and afterwards bucketd-N. A test passes if each text that it waits for
+appears."""
 
 import os
 import re
@@ -13,7 +17,7 @@ from support.node import Node
 from support.splits import Gate, splitting
 
 EVENTS, EVENT_BYTES = 640, 65536
-# The first move would take a minute.
+# At this rate, copying the 40 MiB of events to the second node would take over a minute.
 SLOW = {"cluster.copy_bytes_per_s": "512KiB", "segment.size_bytes": "1MiB"}
 
 

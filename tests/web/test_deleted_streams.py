@@ -1,7 +1,10 @@
 """Tests in a browser what the console shows of erased events, and of deleted and trimmed streams.
 
 Four streams begin with five events each. Then person-8 has two erased, sensor-3 is trimmed to two, and person-70 is
-deleted. person-7, a prefix of that name, stays untouched."""
+deleted. person-7, a prefix of that name, stays untouched.
+
+An erased event loses its content, but still counts, whereas trimmed ones are gone. An entry's id is VERSION-1.
+"default" is the user who has deleted. `findings` lists violations of accessibility."""
 
 import pytest
 from browser import findings, go

@@ -1,7 +1,10 @@
 """Tests the console's screen Groups in a browser: what it shows of consumer groups that are stuck, and its buttons.
 
 A parked event is one that its group has given up on, and it blocks the later events of its order. `findings` lists
-violations of accessibility."""
+violations of accessibility.
+
+`$ce-order` has the events of the streams `order-*`, and `$all` all events. `park_orders` parks an event OrderPaid of
+each given order, with minus its number as the amount, and appends OrderShipped behind it."""
 
 import os
 import subprocess
@@ -53,6 +56,7 @@ def test_what_is_shown(shop: Node, open_page: Callable[..., Any], scheme: str, w
     page = open_page(shop.url, width, color_scheme=scheme, reduced_motion="reduce")
     go(page, "groups")
     page.wait_for_selector("text=1 group has parked events")
+    # The columns are the group, its key, its lag, its pending and its parked events, and last its consumers.
     assert [row[:5] + row[-1:] for row in table_rows(page)] == [
         ["billing", "$ce-order", "3", "1", "3", "2"],
         ["search-index", "$all", "1,207", "0", "0", "0"],
@@ -69,6 +73,7 @@ def test_what_is_shown(shop: Node, open_page: Callable[..., Any], scheme: str, w
 
 
 def test_same_from_a_shell(shop: Node, open_page: Callable[..., Any]) -> None:
+    """Each screen shows a command line that gives the same facts, which must work."""
     page = open_page(shop.url)
     page.wait_for_selector("text=The group billing on $ce-order has 3 parked events")
     path = os.path.join(build_dir(), "supervisor") + ":" + os.environ["PATH"]

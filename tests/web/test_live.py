@@ -1,7 +1,11 @@
 """Tests the console's screen Live in a browser, which shows the newest 50 stored events and then follows new ones.
 
 Filters by stream, type and tag must be applied by the node, and kept in the page's address. No event may be missed or
-shown twice, also across a reconnect. Refusals and hanging buckets must be explained."""
+shown twice, also across a reconnect. Refusals and hanging buckets must be explained.
+
+A bucket is a shard with its own process, and netd is the node's network process, whose death closes all connections. A
+position is an event's number in the global order. `#shell code` is the command line that the page shows as its
+equivalent."""
 
 import json
 import os
@@ -139,6 +143,8 @@ def test_in_the_global_order(start: Callable[..., Console], open_page: Callable[
 
 
 def test_looking_does_not_turn_positions_on(start: Callable[..., Console], open_page: Callable[..., object]) -> None:
+    """`start_old` opens a store of version 0.2.0, which has no positions. Asking for one would raise its data format
+    for good, so the console must do without."""
     node = start_old(start)
     data_format = node.data_format()
     page = open_page(node.url)

@@ -137,6 +137,8 @@ def test_streams_begin_with_the_latest(shop: Console, open_page: Callable[..., P
 
 
 def test_the_state_at_any_version(node: Console, open_page: Callable[..., Page]) -> None:
+    """The state is a shallow merge of the JSON payloads up to a version, whose text must be kept exactly. The key
+    "\\u0031" equals "1", and replaces it. A plain Redis entry has the type `$entry`, and its fields are merged."""
     payloads = ('{"id":12345678901234567890,"2":1,"1":{"a":[1,{}],"b":"}"},"price":12.50}', "no JSON",
                 '{"price":1e400,"\\u0031":null}', json.dumps({"long": "x" * 20_000}))
     with node.client() as client:
@@ -227,7 +229,10 @@ def test_an_event_is_written(node: Console, open_page: Callable[..., Page]) -> N
 
 
 def test_figures_of_a_day_and_a_week(start: Callable[..., Console], open_page: Callable[..., Page]) -> None:
-    """The node had 40 appends a second until yesterday, then 80; each day its disk lost a tenth of what is left."""
+    """The node had 40 appends a second until yesterday, then 80; each day its disk lost a tenth of what is left.
+
+    `past.write` makes up the file with that history. Of 100 append latencies, 98 lie in the histogram's fifth range and
+    2 in its sixth, from which the page interpolates the median and the p99."""
     node, now = start({"bucket.count": 1}), int(time.time() * 1000)
     node.stop()
     free = shutil.disk_usage(node.dir).free

@@ -5,6 +5,7 @@ import pytest
 from browser import log_in
 from support.node import wait_for
 
+# The permission that each screen must name as missing for the user "reader".
 SCREENS = {
     "overview": "+ecluster",
     "cluster": "+ecluster",

@@ -1,4 +1,9 @@
-"""The console's verdict where the node or a consumer group isn't well."""
+"""Tests in a browser the console's verdict, the headline that says "All is well." or names the problems, when a node or
+a consumer group is in trouble.
+
+A parked event is one that its group has given up on, which `park_orders` makes. A bucket is a shard with its own
+process and log. netd is the node's network process, which reads the users file anew when it is restarted. The archive
+is the continuous backup, whose failure is only advice. `findings` lists violations of accessibility."""
 
 import json
 import os
@@ -62,6 +67,7 @@ def test_nobody_can_log_in(start, open_page, tmp_path):
 
 
 def test_a_full_disk(start, open_page, tmp_path):
+    """A limit on the size of the bucket's files stands in for the full disk."""
     real = os.path.abspath(build_dir())
     build = wrapped_build(real, tmp_path / "build", 'trap "" XFSZ\nulimit -f 4096\nexec "$REAL" "$@"\n')
     (build / "webd").symlink_to(os.path.join(real, "webd"))

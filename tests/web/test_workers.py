@@ -39,6 +39,7 @@ def shop(start: Callable[..., Node]) -> Iterator[Node]:
 
 
 def settings_of(page: Any) -> list[str]:
+    """Returns a group's order, lease, limit of deliveries, backoff and filter, as the page shows them."""
     page.wait_for_selector(".settings")
     return page.locator(".settings dd").all_inner_texts()
 
@@ -48,6 +49,7 @@ def test_groups(shop: Node, open_page: Callable[..., Any], tmp_path: Path, schem
     page = open_page(shop.url, width, 1000, color_scheme=scheme, reduced_motion="reduce")
     go(page, "groups")
     page.wait_for_selector("th:text('Delayed')")
+    # The columns are the group, its key, its lag, and its pending, delayed and parked events.
     assert [row[:6] for row in table_rows(page)] == [
         ["senders", "mails", "0", "3", "0", "1"],
         ["billing", "$all", "0", "3", "2", "0"],

@@ -1,9 +1,10 @@
 /* Preloaded into the nodes of tests/bench/scale, which runs many nodes on one machine by giving
  * each a small share of a CPU. This library slows their clocks and epoll timeouts by the same
  * factor, so that each node seems to have a whole CPU. It also gives each sync a least duration,
- * and counts the syncs, and netd's writes to other nodes. Replies to clients use other calls than
- * write, so they aren't counted. Settings and counts are in `page`, which is memory shared with the
- * benchmark. */
+ * and counts the syncs, and what netd, a node's network process, writes to other nodes. Replies to
+ * clients use other calls than write, so they aren't counted. Settings and counts are in `page`,
+ * which is memory shared with the benchmark. Clocks are slow from its slow_from_ns on, unless that
+ * is 0, and wall_ahead_ns is the wall clock's lead over the monotonic one. */
 #undef _FILE_OFFSET_BITS
 #include <dlfcn.h>
 #include <errno.h>

@@ -5,7 +5,10 @@ CPU, and a preloaded library makes its clocks run as many times slower. The clie
 nodes, the clients and this class share a mapped file, the "page", whose FIELDS hold the settings and the counters.
 
 The benchmark calls `launch` and `make_ready`, starts clients with the `begin_…` methods, and takes two samples of the
-counters and CPU times to compute rates. Anything that would falsify a result raises NotMeasuredError."""
+counters and CPU times to compute rates. Anything that would falsify a result raises NotMeasuredError.
+
+A bucket is a Raft group, and netd is a node's network process. With `zone`, all nodes name the same zone, which makes
+their shares even. The data format rises when a newer feature is first used."""
 
 import ctypes
 import mmap
@@ -198,6 +201,7 @@ class Cluster:
         """Returns a line for each writer: the port that it connects to, and streams of its own."""
         by_node: list[list[int]] = [[] for _ in self.nodes]
         for stream in range(self.shape.nodes * self.setup.clients * STREAMS_EACH):
+            # The server derives a stream's partition key in this way, and takes the partition from these 16 bits.
             partition = (uuid.uuid5(STREAM_NAMESPACE, f"order-{stream}").int >> 46 & 0xFFFF) % self.partitions
             leader = self.leaders[partition % self.shape.buckets]
             by_node[leader if self.shape.direct else stream % self.shape.nodes].append(stream)

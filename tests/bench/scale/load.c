@@ -189,6 +189,7 @@ static void on_reply(struct load *load, struct connection *connection, struct sp
     if (load->kind == CONSUMERS) {
         acknowledge(load, reply);
     } else {
+        /* An entry's id is VERSION-1, and XADD with such an id must get that version. */
         char id[32];
         snprintf(id, sizeof id, "%lu-1",
                  strtoul((const char *)take(&reply).text.ptr, NULL, 10) + 1);
@@ -211,6 +212,7 @@ static void on_push(struct load *load, struct connection *connection, struct spa
     load->page->pushed++;
     if (++connection->pushes % ACK_EVERY != 0)
         return;
+    /* EACK confirms a subscription's messages up to this number, which counts from 0. */
     put(load, "EACK %s %lu", connection->subscription, connection->pushes - 1);
     flush(load, connection);
 }

@@ -17,11 +17,13 @@ enum work { WORK_APPEND, WORK_CYCLE, WORK_TRANSFER, WORK_TRICKLE };
 
 struct page {
     /* The benchmark sets these. From a slow_from_ns that isn't 0, clocks run `slow` times slower.
-     */
+     * wall_ahead_ns is the wall clock's lead over the monotonic one, and sync_ns the least time of
+     * a sync. `work` is what the writers do. */
     _Atomic uint64_t slow_from_ns, slow, wall_ahead_ns, sync_ns, work;
-    /* The clients count these, and the latencies. */
+    /* The clients count the writers' operations and their latencies, the errors, and the events
+     * that subscribers and consumers have got. */
     _Atomic uint64_t done, errors, pushed, consumed;
-    /* The nodes count these. */
+    /* The nodes count their syncs, and their writes to other nodes with the bytes in them. */
     _Atomic uint64_t syncs, frames, bytes;
     _Atomic uint64_t latencies[LATENCY_STEPS];
 };

@@ -15,7 +15,10 @@ consumers of $ce-order on each node.
 
 A shape with +grown begins as one node with 4 buckets, and grows under the quotas while clients of the Python library
 use it. Its efficiency is then compared with that of a cluster that was born in that shape, which is measured after it.
-24x32+grown takes long, so it runs only if it is named."""
+24x32+grown takes long, so it runs only if it is named.
+
+The columns after the latencies are the CPU time of netd, a node's network process, and of its other processes for each
+operation, the share of the CPU that is used, and each operation's syncs, writes to other nodes, and bytes in those."""
 
 import argparse
 import concurrent.futures

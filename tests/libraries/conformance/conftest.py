@@ -45,7 +45,7 @@ def connect(library, store):
 @pytest.fixture
 def db(connect, store, request):
     """Returns a client. In a test with a proxy, that stays at the proxy's node, because a command's first read there
-    may lack what was stored through another node."""
+    may lack what was stored through another node. `routes=False` keeps it from sending requests straight to leaders."""
     return connect(store.urls()[0], routes=False) if "lossy" in request.fixturenames else connect()
 
 

@@ -67,6 +67,8 @@ def call_back(id, view, *arguments):
 
 
 def connect(client, urls, options):
+    """Creates a client. Three options are the suite's own: `turn_timeout` limits the wait behind a conflicting command,
+    `tracing` records spans, and `release` adds that release of the service in payments.py."""
     contention.STALL_S, release = options.pop("turn_timeout", STALL_S), options.pop("release", None)
     if options.pop("tracing", False):
         options["hooks"] = tracing(client)
@@ -136,6 +138,7 @@ def listen():
 
 
 if __name__ == "__main__":
+    # The exit status is 0 if the suite has asked for a shutdown on this signal, and otherwise 1.
     signal.signal(signal.SIGTERM, lambda *_: os._exit(not [shut_down() for shut_down in shutdowns]))
     listener = threading.Thread(target=listen, daemon=True)
     listener.start()

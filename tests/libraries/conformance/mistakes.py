@@ -2,7 +2,12 @@
 that the conformance suite finds it.
 
 An entry is a module, a piece of its source, and the wrong text that replaces it. A fourth item selects, by a part of
-their names, the tests that should find the mistake."""
+their names, the tests that should find the mistake.
+
+The names use the libraries' words. A key is a request's idempotency key, except in "a key's events", where it is what a
+group keeps in order. A guard is a condition of a commit, and a token lets one check that nothing was erased since a
+read. The doubt is that an unanswered try may have been stored. The older path is Python's fallback without ECOMMIT, on
+which a marker event records a command's id. A fold computes a state from events, and a snapshot caches it."""
 
 PYTHON = {
     "a new key on a retry": ("session", "pause_s = min(2 * pause_s, PAUSE_S_MAX)",

@@ -38,6 +38,9 @@ class Wrapped:
 
 
 def codec_of(release):
+    """Returns the release's codec, which stores these classes as JSON. An upcaster converts a schema version to the
+    next one, `alias` reads an older type's name, and `writes` chooses the version that is stored. A strict codec
+    refuses an event with a field that looks renamed."""
     if release == 0:
         return Codec(Payment, Snapshot, Wrapped, strict=True)
     codec = Codec(Paid, Snapshot, Wrapped, strict=True)
@@ -61,6 +64,7 @@ class Payments:
     def pay(self, stream, cents):
         """Appends a payment, and returns the stream's total in cents before it."""
         def decide(view):
+            # The fold keeps a snapshot each 5 events, with the schema "cents 1".
             before[:] = [view.fold(stream, 0, self.codec.evolver(add), Snapshots(int, 5, "cents 1"))]
             return self.codec.encode(stream, Paid(cents, "tea") if self.release else Payment(cents // 100))
 

@@ -12,7 +12,10 @@ from driver import Driver, RemoteClient
 from sierradb import Erasure, Group, NewEvent, Query
 
 PLACES = 3
+# Streams whose names end in `{school}` share the partition key "school", within which a Query searches. The tests' user
+# may read only some streams, so its queries must name this pattern.
 SCHOOL = "*{school}"
+# The settings of a consumer group that redelivers soon, and practically never gives an event up.
 QUICK = {"lease": timedelta(seconds=0.6), "backoff": timedelta(seconds=0.05), "max_deliveries": 1000}
 
 
@@ -57,7 +60,8 @@ def commands(name):
 
 
 def project(db, path, follow):
-    """Keeps the read model in SQLite. Applying an event twice fails on the primary key."""
+    """Keeps the read model of the streams `person-*` in SQLite. An Erasure tells that a stream's content was deleted.
+    Applying an event twice fails on the primary key."""
     sql = sqlite3.connect(path)
     sql.executescript("PRAGMA synchronous = OFF; PRAGMA secure_delete = ON;"
                       "CREATE TABLE IF NOT EXISTS mail (stream, version, address, PRIMARY KEY (stream, version));"
@@ -87,6 +91,7 @@ def welcomer():
     return welcome
 
 
+# `$et-Moved` has all events of that type.
 WELCOME = Group("$et-Moved", "welcome", **QUICK)
 
 if __name__ == "__main__":

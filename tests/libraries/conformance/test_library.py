@@ -2,8 +2,15 @@
 
 Each test runs for each library, which `db` and `connect` drive in another process through the interface of Python's
 blocking client. `name` is a new stream name. `db.decide(f)` calls f with a view, and appends its events unless what it
-has read has changed. `lossy` is a proxy that loses the reply to a chosen command. A number in a docstring is that of a
-scenario in clients/SCENARIOS.md."""
+has read has changed. `lossy` is a proxy that loses the reply to a chosen command. The scenarios are those of
+clients/SCENARIOS.md.
+
+`routes=False` keeps a client from going straight to leaders, and so past the proxy. `timeout=0` allows one try. The
+default user, "shop", may use only the tests' streams, and "wide" all keys. A stream's partition key comes from the part
+of its name in braces, or else from all of it. A Query searches one such key, and for "shop" must be limited to its
+streams by `match`. `$all` has all events in the order of their positions, and `$ce-`, `$et-` and `$tag-` those of a
+category (the name up to its first dash), a type or a tag. The libraries read by ESCAN and EQUERY, and append by
+ECOMMIT. An erasure removes events' content, but their versions stay used."""
 
 import contextlib
 import time
@@ -48,6 +55,8 @@ def test_reads_page_in_both_directions(db, name):
 
 
 def test_partition_keys_are_the_server_s(db, store, name):
+    """`keys.key_of` must derive the server's key from odd names, and `keys.beside` name another stream with that key. A
+    name that begins with a UUID in braces states its key."""
     explicit = "{0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11}"
     streams = name, f"a{{{name}}}b{{c}}", f"{{}}{name}{{x}}", f"{name}}}{{", f"{name}ä", f"{explicit}own{name}"
     for number, stream in enumerate(streams):
@@ -66,6 +75,7 @@ def test_appends_with_guards(db, name):
     for wrong in {name: None}, {name: 0}, {name: 2}, {other: 0}:
         with pytest.raises(ConflictError):
             db.append(event, expected=wrong)
+    # An erased stream counts as empty, and goes on with its next version.
     db.erase(name)
     assert db.append(event, expected={name: None}) == [2]
     claim, taken = NewEvent(name + "{school}", "E", tags=[name]), Query("school", tags=[name], match=[shop.SCHOOL])
@@ -76,7 +86,8 @@ def test_appends_with_guards(db, name):
 
 @pytest.mark.parametrize("has_id", [False, True])
 def test_each_reply_is_lost_in_turn(db, connect, lossy, name, has_id):
-    """1."""
+    """Whichever reply is lost, a command takes effect once, and its function is called once. `shop.commands` returns
+    five kinds of decisions, each with a stream and the number of events that it appends there. (Scenario 1.)"""
     proxy, url = lossy
     client, lost = connect(url, routes=False), set()
     for word in "ESCAN", "EQUERY", "ECOMMIT":
@@ -92,7 +103,9 @@ def test_each_reply_is_lost_in_turn(db, connect, lossy, name, has_id):
 
 
 def test_a_command_s_id_counts_once(db, name):
-    """3."""
+    """Of eight submissions with one id, one takes effect and the others are repeats, even if the function would now
+    refuse or write elsewhere. The id is unique within the stream `scope`. A transfer raises Refusal if the balance is
+    too low. (Scenario 3.)"""
     db.append(NewEvent(name, "Opened", 10))
 
     def open_order(view):
@@ -108,7 +121,8 @@ def test_a_command_s_id_counts_once(db, name):
 
 
 def test_errors_say_what_is_true(db, connect, lossy, name):
-    """5."""
+    """A lost reply to a write leaves its outcome unknown. If a read fails or no node is reached, nothing was stored.
+    (Scenario 5.)"""
     proxy, url = lossy
     client = connect(url, timeout=0, routes=False)
     proxy.lose_reply_to = "ECOMMIT"
@@ -126,7 +140,8 @@ def test_errors_say_what_is_true(db, connect, lossy, name):
 
 
 def test_a_refusal_after_a_lost_reply_leaves_the_outcome_unknown(db, connect, lossy, name):
-    """5."""
+    """The proxy turns the retry into ECLUSTER, which this user may not run. That refusal says nothing about the first
+    try, which was stored: a repeat with the error's key gets its version. (Scenario 5.)"""
     proxy, url = lossy
     proxy.lose_reply_to, proxy.before_break = "ECOMMIT", lambda: proxy.renamed.update(ECOMMIT="ECLUSTER")
     with pytest.raises(UnknownOutcomeError) as raised:
@@ -135,7 +150,8 @@ def test_a_refusal_after_a_lost_reply_leaves_the_outcome_unknown(db, connect, lo
 
 
 def test_a_failed_pipeline_leaves_no_watch(connect, name):
-    """9."""
+    """EXEC without MULTI fails, and leaves the WATCH. That must not abort a later transaction. An id is VERSION-1.
+    (Scenario 9.)"""
     db, other = connect(routes=False), connect()
     with pytest.raises(RefusedError):
         db.execute(["WATCH", name], ["EXEC"])
@@ -169,6 +185,8 @@ def test_loops_that_begin_after_close_run_or_raise(db, name):
 
 @pytest.mark.parametrize("key", ["$all", "$ce-"])
 def test_a_projection_resumes_and_reports_erasures(connect, store, name, key):
+    """A projection yields batches of events and Erasures, each with a checkpoint to resume from. The checkpoint must
+    also advance past other streams' events."""
     db = connect(*store.urls("wide" if key == "$all" else "shop"))
     key, first, second = key + name * (key != "$all"), f"{name}-1", f"{name}-2"
 
@@ -207,7 +225,9 @@ def test_a_live_projection_ends_with_its_client(db, name):
 @pytest.mark.slow
 @pytest.mark.parametrize("key", ["$et-{}", "{}"])
 def test_workers_renew_leases_and_retry(connect, db, name, key):
-    """8."""
+    """Event 0 takes longer than its lease, and must be delivered once. Event 1 fails twice, and is retried. A group on
+    `$et-` keeps each stream's order, but one on a stream is a queue. QUICK has a short backoff, and 1,000 deliveries.
+    (Scenario 8.)"""
     group, seen, workers = Group(key.format(name), "g", **shop.QUICK | {"lease": timedelta(seconds=1.5)}), [], []
     db.append(*(NewEvent(name, name, number) for number in range(3)))
 
@@ -236,7 +256,8 @@ def test_workers_renew_leases_and_retry(connect, db, name, key):
 
 @pytest.mark.slow
 def test_a_worker_loses_each_reply_in_turn(connect, db, lossy, name):
-    """1."""
+    """Whichever reply is lost, each event gets one result, and none stays pending. QUICK has a short lease and backoff.
+    (Scenario 1.)"""
     proxy, url = lossy
     group, client = Group(f"$et-{name}", "g", **shop.QUICK), connect(url, routes=False)
 
@@ -253,7 +274,8 @@ def test_a_worker_loses_each_reply_in_turn(connect, db, lossy, name):
 
 
 def test_a_schedule_comes_or_is_cancelled(db, name):
-    """12."""
+    """An event with `due` is stored as `$scheduled`, and appended when it is due. A cancellation races with that, and
+    exactly one of the two must happen. The last one is due in an hour, so its cancellation wins. (Scenario 12.)"""
     for number in range(10):
         stream = f"{name}-{number}"
         db.append(NewEvent(stream, "Due", "late", due=timedelta(milliseconds=number if number < 9 else 3600000)))
@@ -264,7 +286,8 @@ def test_a_schedule_comes_or_is_cancelled(db, name):
 
 @pytest.mark.slow
 def test_erased_content_is_gone_when_the_wait_ends(connect, own_store, request, tmp_path):
-    """13."""
+    """No file of a node or of the archive, the continuous backup, may then have an erased payload. `marks.on_disk`
+    returns the numbers of the strings `<mark N>` in a folder's files, and mark 9 must stay. (Scenario 13.)"""
     with own_store(request.config.getoption("nodes")) as store:
         for node in store.nodes:
             node.config |= {"deletion.within_ms": 2000, "archive.url": tmp_path, "archive.interval_ms": 50,
@@ -276,6 +299,7 @@ def test_erased_content_is_gone_when_the_wait_ends(connect, own_store, request, 
         db.append(NewEvent("s-kept", "E", "<mark 9>"))
         assert db.wait_until_gone(*streams, timeout=0)
         assert db.erase_tag("ann") == sorted(streams[:2])
+        # This fold stores a snapshot with the stream's payload, which the erasure must remove too.
         db.decide(lambda view: view.fold("order-3", 1) and None)
         assert db.wait_until_gone(*streams[:2], db.erase("order-3"), timeout=DEADLINE_S)
         folders = [tmp_path, *(node.dir for node in store.nodes)]

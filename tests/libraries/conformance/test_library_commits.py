@@ -5,8 +5,15 @@ blocking client. `name` is a new stream name. `db.decide(f)` calls f with a view
 has read has changed, in which case f runs again.
 
 The proxy breaks the connection at a chosen command, and calls `before_break` first. With `lose_reply_to` the node has
-got the request. With `hold_back` it gets it only at `deliver_late`. `replies` are given in the node's place. A number
-in a docstring is that of a scenario in clients/SCENARIOS.md."""
+got the request. With `hold_back` it gets it only at `deliver_late`. `replies` are given in the node's place. The
+scenarios are those of clients/SCENARIOS.md.
+
+The libraries read by ESCAN, and commit by ECOMMIT, whose guards are the conditions on what was read. An erasure removes
+events' content, and a read's token lets a guard notice that. An erased event loses its tags, so `erase_tag` can make a
+query's guard hold again. A trim (XTRIM) removes a stream's oldest events. Streams with `{school}` in their names share
+a partition key, which a Query searches; `elsewhere=True` lets a decision read it and append under another. A command's
+id is unique within the stream `scope`. `routes=False` keeps a client at the proxy, and `timeout=0` allows one try.
+VECTORS is the test data that all libraries share."""
 
 import contextlib
 import json
@@ -46,7 +53,8 @@ def rule(name, payload=None):
 
 
 def test_a_command_takes_two_round_trips_and_no_further_event(db, store, proxied, name):
-    """19."""
+    """The id is stored with the command's one event. Another function with that id is a repeat, whatever it reads.
+    EPOSITION returns the position of the store's end. (Scenario 19.)"""
     proxy, client = proxied
     client.decide(shop.transfer(name, name, 0), "first", scope=name)
     begin, proxy.commands = int(store.admin("EPOSITION")), []
@@ -61,7 +69,8 @@ def test_a_command_takes_two_round_trips_and_no_further_event(db, store, proxied
 
 @pytest.mark.parametrize("fault, calls", [("lose_reply_to", [0]), ("hold_back", [0, 1])])
 def test_what_was_read_changes_before_the_retry(db, proxied, name, source, fault, calls):
-    """2, 20."""
+    """If the first try was stored, the function isn't called again. If it never arrived, the retry meets a conflict,
+    and the function decides anew. `calls` has what each call reads. (Scenarios 2, 20.)"""
     (proxy, client), seen = proxied, []
     setattr(proxy, fault, "ECOMMIT")
     proxy.before_break = lambda: db.append(rule(name))
@@ -71,7 +80,8 @@ def test_what_was_read_changes_before_the_retry(db, proxied, name, source, fault
 
 @pytest.mark.parametrize("has_id", [False, True])
 def test_a_delayed_copy_finds_its_guards_true_again(db, proxied, name, has_id):
-    """20."""
+    """The first try arrives after the second decision was stored, and after its conflict was erased. It must store
+    nothing. (Scenario 20.)"""
     (proxy, client), query = proxied, Query("school", tags=[name], match=[shop.SCHOOL], elsewhere=True)
     client.decide(lambda view: None, "warm", scope=name)
     proxy.hold_back, proxy.before_break = "ECOMMIT", lambda: db.append(rule(name))
@@ -84,7 +94,8 @@ def test_a_delayed_copy_finds_its_guards_true_again(db, proxied, name, has_id):
 
 @pytest.mark.parametrize("arrives", [False, True])
 def test_a_function_refuses_behind_its_own_delayed_copy(db, proxied, name, arrives):
-    """20."""
+    """The second call refuses. If the first try has arrived meanwhile, `decide` must report that as its success.
+    (Scenario 20.)"""
     (proxy, client), query = proxied, Query("school", tags=[name], match=[shop.SCHOOL], elsewhere=True)
     proxy.hold_back, proxy.before_break = "ECOMMIT", lambda: db.append(rule(name))
 
@@ -102,7 +113,8 @@ def test_a_function_refuses_behind_its_own_delayed_copy(db, proxied, name, arriv
 
 
 def test_a_conflict_behind_a_lost_request_is_final_only_if_it_lasts(db, proxied, name):
-    """20."""
+    """An erasure could make the stream empty again, so that the delayed try is still stored. A version never comes
+    back. (Scenario 20.)"""
     proxy, client = proxied
     proxy.before_break = lambda: db.append(NewEvent(name, "Other"))
     for version, is_final in (None, False), (0, True):
@@ -116,7 +128,8 @@ def test_a_conflict_behind_a_lost_request_is_final_only_if_it_lasts(db, proxied,
 @pytest.mark.parametrize("has_id", [False, True])
 @pytest.mark.parametrize("is_outage", [pytest.param(True, marks=pytest.mark.slow), False])
 def test_a_failure_behind_a_lost_request_and_a_conflict_is_unknown(db, connect, lossy, name, has_id, is_outage):
-    """20. The delayed copy is stored after the call has ended."""
+    """Later tries fail, but the first is unanswered, so the error must not say that nothing was stored. The delayed
+    copy is stored after the call has ended. (Scenario 20.)"""
     (proxy, url), query = lossy, Query("school", tags=[name], match=[shop.SCHOOL], elsewhere=True)
     client = connect(url, routes=False, timeout=5 if is_outage else DEADLINE_S)
     proxy.hold_back, proxy.before_break = "ECOMMIT", lambda: db.append(rule(name))
@@ -134,7 +147,7 @@ def test_a_failure_behind_a_lost_request_and_a_conflict_is_unknown(db, connect, 
 
 
 def test_a_late_erasure_leaves_newer_events(db, proxied, name):
-    """21."""
+    """The first try of an erasure arrives after its retry, and after a new event, which must stay. (Scenario 21.)"""
     proxy, client = proxied
     db.append(NewEvent(name, "Old"), NewEvent(name, "Old"))
     proxy.hold_back = "EERASE"
@@ -146,7 +159,8 @@ def test_a_late_erasure_leaves_newer_events(db, proxied, name):
 
 @pytest.mark.parametrize("appends_too", [False, True])
 def test_a_decision_undoes_no_erasure(db, name, source, appends_too):
-    """22. After a conflict of versions, only the oldest token shows the erasure."""
+    """What the function has read is erased before its commit, so it must run again, and copy none of that. After a
+    conflict of versions, only the oldest token shows the erasure. (Scenario 22.)"""
     calls = []
 
     def copy(view):
@@ -163,7 +177,7 @@ def test_a_decision_undoes_no_erasure(db, name, source, appends_too):
 
 
 def test_a_queue_under_the_same_key_is_no_conflict(db, name, source):
-    """22."""
+    """An erasure in another stream of the same partition key doesn't make the function run again. (Scenario 22.)"""
     queue, calls = f"{name}-queue{{school}}", []
 
     def decide(view):
@@ -178,7 +192,7 @@ def test_a_queue_under_the_same_key_is_no_conflict(db, name, source):
 @pytest.mark.parametrize("has_id", [False, True])
 @pytest.mark.parametrize("raises", [False, True])
 def test_a_stale_refusal_is_decided_again(db, name, source, raises, has_id):
-    """23."""
+    """A function that raises or returns nothing also runs again if what it has read has changed. (Scenario 23.)"""
     def decide(view):
         if view.read(source):
             return NewEvent(name, "Allowed")
@@ -191,7 +205,8 @@ def test_a_stale_refusal_is_decided_again(db, name, source, raises, has_id):
 
 
 def test_a_busy_stream_starves_no_reader_and_is_read_once(db, proxied, name):
-    """23."""
+    """Each call makes its own read stale, yet `decide` must end. Each further read begins after the events that it has.
+    (Scenario 23.)"""
     (proxy, client), seen = proxied, []
     db.append(NewEvent(name, "E"))
     client.decide(lambda view: seen.append(len(view.read(name))) or db.append(NewEvent(name, "E")) and None)
@@ -200,7 +215,8 @@ def test_a_busy_stream_starves_no_reader_and_is_read_once(db, proxied, name):
 
 
 def test_a_read_goes_on_behind_a_trim_but_not_behind_a_deletion(db, name):
-    """24."""
+    """A read after a version raises LookupError, shown here as [], if later events are missing or that version doesn't
+    exist. Only version 2 is left after the trim. (Scenario 24.)"""
     def after(version):
         found = []
         with contextlib.suppress(LookupError):
@@ -219,7 +235,8 @@ def test_a_read_goes_on_behind_a_trim_but_not_behind_a_deletion(db, name):
 
 @pytest.mark.parametrize("count", [2, 3])
 def test_a_stream_that_was_trimmed_to_nothing_does_not_begin_anew(db, name, count):
-    """24. Three events get a snapshot. Only a deletion lets the state begin anew."""
+    """A fold over trimmed events raises LookupError. Three events get a snapshot. Only a deletion lets the state begin
+    anew. (Scenario 24.)"""
     db.append(*[NewEvent(name, "E", "a")] * count)
     folded(db, name)
     db.execute(["XTRIM", name, "MAXLEN", 0])
@@ -241,7 +258,9 @@ def folded(db, stream, schema=1):
 
 
 def test_a_snapshot_is_only_a_cache(db, name):
-    """24."""
+    """A snapshot saves reading, but isn't used with another schema, after an erasure, or if it names the wrong last
+    event. Snapshots are the events of a stream `folded-NAME`. An erased event is folded with an empty payload.
+    (Scenario 24.)"""
     db.append(*(NewEvent(name, "E", letter, tags=[name + letter]) for letter in "abc"))
     assert [folded(db, name), folded(db, name)] == [("abc", 3), ("abc", 0)]
     db.append(NewEvent(name, "E", "d"))
@@ -257,7 +276,8 @@ def test_a_snapshot_is_only_a_cache(db, name):
 
 
 def test_a_user_without_snapshots(db, connect, store, library, name):
-    """24. Python's erasure warns instead, which test_python_older.py checks."""
+    """The user "plain" may not use the snapshots' streams. Its folds read all events, and its erasures are refused.
+    Python's erasure warns instead, which test_python_older.py checks. (Scenario 24.)"""
     plain, name = connect(*store.urls("plain")), f"order-{name[1:]}"
     db.append(*[NewEvent(name, "E", "a")] * 3)
     assert [folded(plain, name), folded(plain, name)] == [("aaa", 3)] * 2
@@ -268,7 +288,8 @@ def test_a_user_without_snapshots(db, connect, store, library, name):
 
 
 def test_an_erasure_by_tag_that_breaks_off_can_be_repeated(db, connect, lossy, name):
-    """24. Erased events have no tags, so they don't lead to their snapshots again."""
+    """The repeat must leave no content in the stream or its snapshots. Erased events have no tags, so they don't lead
+    to their snapshots again. (Scenario 24.)"""
     proxy, url = lossy
     db.append(*[NewEvent(name, "E", "address", tags=[name])] * 3)
     folded(db, name)
@@ -279,13 +300,16 @@ def test_an_erasure_by_tag_that_breaks_off_can_be_repeated(db, connect, lossy, n
     assert not any(event.payload for stream in (name, snapshots_of(name)) for event in db.read(stream))
 
 
+# Changes to a snapshot's metadata that make it unusable. `first` and `version` are the first and the last version that
+# it covers, and `event_id` and `position` those of the last event.
 MISFITS = [{"token": "0@65000"}, {"token": "no token"}, {"token": ""}, {"token": 7}, {"token": None}, {"version": -1},
            {"version": "2"}, {"version": 1.5}, {"version": 10**15}, {"version": 1e19}, {"version": None},
            {"event_id": None}, {"first": None}, {"position": "1"}, {"position": 1}]
 
 
 def test_a_snapshot_that_does_not_fit_is_replaced(db, name):
-    """24. None stands for a missing field. A snapshot of 0.5.0 has no position, and fits."""
+    """The first fold reads all 3 events, and stores a snapshot that the second one uses. None stands for a missing
+    field. A snapshot of 0.5.0 has no position, and fits. (Scenario 24.)"""
     def after_snapshot(payload, **changes):
         metadata = {field: value for field, value in (right | changes).items() if value is not None}
         db.append(NewEvent(home, "Snapshot", payload, metadata=metadata))
@@ -303,7 +327,7 @@ def test_a_snapshot_that_does_not_fit_is_replaced(db, name):
 
 @pytest.mark.parametrize("command, code", [("ESCAN", "READERR"), ("ESCAN", "NOPERM"), ("ECOMMIT", "INVALIDARG")])
 def test_a_snapshot_that_is_refused_holds_up_no_command(db, proxied, name, command, code):
-    """24."""
+    """If a snapshot can't be read or confirmed, the fold reads all events. (Scenario 24.)"""
     proxy, client = proxied
     db.append(*[NewEvent(name, "E", "a")] * 3)
     folded(db, name)
@@ -313,7 +337,7 @@ def test_a_snapshot_that_is_refused_holds_up_no_command(db, proxied, name, comma
 
 @pytest.mark.parametrize("code", ["MAXSIZE", "WRITEERR", "NOPERM", "READERR"])
 def test_a_snapshot_that_is_not_stored_holds_up_no_command(db, proxied, name, code):
-    """24."""
+    """If a snapshot can't be stored, the fold still returns its state. (Scenario 24.)"""
     proxy, client = proxied
     db.append(*[NewEvent(name, "E", "a")] * 3)
     proxy.replies["ECOMMIT"] = [f"-{code} by the proxy\r\n".encode()]
@@ -321,6 +345,8 @@ def test_a_snapshot_that_is_not_stored_holds_up_no_command(db, proxied, name, co
 
 
 def test_the_vectors_have_the_server_s_codes():
+    """err.def gives each error a code and a class: NONE is a final refusal, after RETRY nothing was stored, and after
+    UNKNOWN something may be. A code that several errors share has the last of their classes in that order."""
     classes = {}
     for code, kind in re.findall(r'^ERR\(\w+, +"(\w+)", +(\w+)', Path(ROOT, "common", "err.def").read_text(), re.M)[1:]:
         classes[code] = max(classes.get(code, kind), kind)  # NONE, RETRY, UNKNOWN
@@ -329,7 +355,8 @@ def test_the_vectors_have_the_server_s_codes():
 
 @pytest.mark.parametrize("code, kind", VECTORS["error_classes"].items())
 def test_each_code_is_the_right_error(db, connect, lossy, proxied, name, code, kind):
-    """25."""
+    """A single try raises the exception of the code's class. After a lost reply, a final refusal leaves the outcome
+    unknown, unless each copy of the request would have got it. Other classes are retried. (Scenario 25.)"""
     (proxy, patient), reply = proxied, f"-{code} 0 by the proxy\r\n".encode()
     hasty, command = connect(lossy[1], timeout=0, routes=False, socket_timeout=DEADLINE_S), {"scope": name}
     final = ConflictError if code == "WRONGVER" else RefusedError
@@ -345,7 +372,8 @@ def test_each_code_is_the_right_error(db, connect, lossy, proxied, name, code, k
 
 @pytest.mark.parametrize("text", VECTORS["unstored_errors"])
 def test_a_full_disk_is_no_unknown_outcome(db, connect, lossy, name, text):
-    """25. The error speaks only of its own request, so an earlier copy or a raw pipeline may have stored something."""
+    """A WRITEERR whose text says that nothing was stored is an UnavailableError. The error speaks only of its own
+    request, so an earlier copy or a raw pipeline may have stored something. (Scenario 25.)"""
     (proxy, url), reply = lossy, f"-{text}\r\n".encode()
     hasty = connect(url, timeout=0, routes=False, socket_timeout=DEADLINE_S)
     proxy.replies.update(ECOMMIT=[reply], XADD=[reply])
@@ -361,7 +389,8 @@ def test_a_full_disk_is_no_unknown_outcome(db, connect, lossy, name, text):
 
 
 def test_a_retry_through_an_older_node_takes_no_other_path(db, proxied, name):
-    """25."""
+    """After an ECOMMIT that may be stored, the library must not fall back on XADD or EAPPEND. A scope has no fallback.
+    (Scenario 25.)"""
     (proxy, client), unknown = proxied, b"-ERR unknown command 'ECOMMIT'\r\n"
     proxy.lose_reply_to, proxy.before_break = "ECOMMIT", lambda: proxy.replies.update(ECOMMIT=[unknown] * 2)
     assert client.append(NewEvent(name, "E"), expected={name: None}) == [0]
@@ -372,7 +401,8 @@ def test_a_retry_through_an_older_node_takes_no_other_path(db, proxied, name):
 
 
 def test_two_projectors_and_a_checkpoint_of_another_store(db, name):
-    """26."""
+    """A page has 1,000 events, so the transaction of two must go into the next batch. A full checkpoint is
+    POSITION@HISTORY, and one with a history that this store lacks raises RestoredError. (Scenario 26.)"""
     key = f"$ce-{name}"
     db.append(*[NewEvent(f"{name}-1", "E")] * 999)
     end = db.append(NewEvent(f"{name}-1", "E"), NewEvent(f"{name}-2", "E")).position
@@ -385,14 +415,14 @@ def test_two_projectors_and_a_checkpoint_of_another_store(db, name):
 
 
 def test_a_condition_on_another_key_is_refused(db, name):
-    """10."""
+    """The query would never see the decision's event, which has another partition key. (Scenario 10.)"""
     with pytest.raises(ValueError):
         db.decide(lambda view: view.read(Query("school", tags=[name], match=[shop.SCHOOL])) or NewEvent(name, "E"))
 
 
 @pytest.mark.parametrize("second", sorted({"blocking", *TESTED}))
 def test_another_library_repeats(db, drivers, store, name, second):
-    """29."""
+    """Command ids, idempotency keys, snapshots and metadata of one library count in another. (Scenario 29.)"""
     event = NewEvent(name, "E", b"x", due=datetime(datetime.now(UTC).year + 2, 1, 1, tzinfo=UTC))
     with contextlib.closing(RemoteClient(drivers(second), *store.urls(), timeout=DEADLINE_S)) as other:
         for id in "a:b/c (1)*ä", "x" * 65:
@@ -413,7 +443,8 @@ def test_another_library_repeats(db, drivers, store, name, second):
 
 @pytest.mark.parametrize("vector", VECTORS["streams"], ids=lambda vector: vector["partition_key"])
 def test_what_is_stored_is_in_the_vectors(db, store, vector):
-    """29. A second library repeats what the first has stored."""
+    """Event ids, partition keys and snapshots must be the same in all libraries. A second library repeats what the
+    first has stored. (Scenario 29.)"""
     stream = vector["stream"]
     db.append(NewEvent(stream, "E", b"a"), NewEvent(stream, "E", b"b"), key=vector["id"])
     db.decide(lambda view: NewEvent(stream, "E", b"c"), vector["id"], scope=stream)

@@ -2,7 +2,10 @@
 of clients, idle connections, and a stopped bucket, which must not hold up the calls to another.
 
 Each test runs for each library, which `db` and `connect` drive in another process through the interface of Python's
-blocking client. `name` is a new stream name. A number in a docstring is that of a scenario in clients/SCENARIOS.md."""
+blocking client. `name` is a new stream name. A bucket is a shard with its own process, which the node's supervisor
+replaces if it hangs. `routes=False` keeps a client from going straight to the buckets' leaders. `lossy` is a proxy
+whose `replies` are given in the node's place. A Goal compares a time with its limit, and fails only in runs that
+enforce goals. The scenarios are those of clients/SCENARIOS.md."""
 
 import contextlib
 import itertools
@@ -40,7 +43,7 @@ def with_names(library, tmp_path):
 
 @pytest.mark.slow
 def test_a_name_lookup_ends_at_the_deadline(with_names):
-    """38."""
+    """The call may take 10 % longer than its timeout. (Scenario 38.)"""
     db, began = RemoteClient(with_names, "redis://silent.test", timeout=1), time.monotonic()
     with pytest.raises(UnavailableError):
         db.append(NewEvent("a", "E"))
@@ -50,7 +53,8 @@ def test_a_name_lookup_ends_at_the_deadline(with_names):
 
 @pytest.mark.slow
 def test_a_name_s_other_address_follows_a_frozen_one(with_names, own_store):
-    """38. A frozen node's machine accepts connections."""
+    """The first address accepts and never replies, so the client must try the second. A frozen node's machine accepts
+    connections. (Scenario 38.)"""
     with own_store(1, tls=False) as store:
         node = store.nodes[0]
         store.start()
@@ -60,7 +64,7 @@ def test_a_name_s_other_address_follows_a_frozen_one(with_names, own_store):
 
 
 def test_a_full_node_is_a_temporary_error(connect, lossy, name):
-    """39."""
+    """The client connects again after each of three refusals. (Scenario 39.)"""
     proxy, url = lossy
     proxy.replies["AUTH"] = [FULL] * 3
     assert connect(url, routes=False).append(NewEvent(name, "E")) == [0] and not proxy.replies["AUTH"]
@@ -68,7 +72,7 @@ def test_a_full_node_is_a_temporary_error(connect, lossy, name):
 
 @pytest.mark.slow
 def test_idle_connections_are_closed(connect, store, name):
-    """39."""
+    """The client closes them by itself, and opens a new one for the next call. (Scenario 39.)"""
     db = connect(store.urls()[0], client_name=name, idle_timeout=0.3)
     with ThreadPoolExecutor(20) as threads:
         list(threads.map(db.append, [NewEvent(name, "E")] * 100))
@@ -100,7 +104,8 @@ def stopped(pid):
 @pytest.mark.slow
 @pytest.mark.parametrize("routes", [True, False])
 def test_a_stopped_bucket_holds_up_only_its_own_calls(connect, own_store, routes):
-    """40. Nothing but the bucket's return ends the waiting calls, of which some span both buckets."""
+    """380 calls wait for bucket 0, more than the client has connections, and those to bucket 1 must go on. Nothing but
+    the bucket's return ends the waiting calls, of which some span both buckets. (Scenario 40.)"""
     with own_store(1) as store, ThreadPoolExecutor(500) as threads:
         store.start()
         db = connect(*store.urls(), socket_timeout=None, routes=routes)
@@ -119,7 +124,8 @@ def test_a_stopped_bucket_holds_up_only_its_own_calls(connect, own_store, routes
 @pytest.mark.slow
 @pytest.mark.parametrize("node_count", [1, 3])
 def test_faults_a_bucket_stands_still_for_8_s(connect, own_store, node_count):
-    """40. Calls arrive at a steady rate, as in a web server, with the default settings."""
+    """All calls must succeed, and those to the other bucket stay fast. Calls arrive at a steady rate, as in a web
+    server, with the default settings. (Scenario 40.)"""
     def timed(stream):
         began = time.monotonic()
         db.append(NewEvent(stream, "E"))
@@ -142,7 +148,8 @@ def test_faults_a_bucket_stands_still_for_8_s(connect, own_store, node_count):
 
 @pytest.mark.slow
 def test_concurrent_calls_that_lose_replies_take_effect_once(connect, db, store, library, name):
-    """40. TypeScript and asyncio pipeline such calls."""
+    """16 threads each count to 20 in a stream of their own, while the proxy loses some replies. TypeScript and asyncio
+    pipeline such calls. (Scenario 40.)"""
     node = store.nodes[0]
     with Proxy(node.port, target_host=node.listen, certificate=store.certificate) as proxy:
         client, together = connect(store.url("127.0.0.1", proxy.port), routes=False), threading.Barrier(16)
@@ -157,6 +164,7 @@ def test_concurrent_calls_that_lose_replies_take_effect_once(connect, db, store,
         with ThreadPoolExecutor(16) as threads:
             list(threads.map(count, range(16)))
     assert proxy.lost and Counter(event.data for event in db.read(f"$ce-{name}")) == dict.fromkeys(range(20), 16)
+    # A library that pipelines has connections for one kind of request, reads or commits.
     of_one_kind = [session for session in proxy.sessions
                    if len(session) > 30 and len({request[0] for request in session[-30:]}) == 1]
     assert of_one_kind or library.args[0].name in ("blocking", "java")

@@ -2,7 +2,11 @@
 
 Each command and each handled event must take effect exactly once, and each error must be true: UnavailableError means
 that nothing was stored. `connect` drives the library in another process, `nodes` is a new store of one or three nodes,
-and shop.py has the application. A number in a docstring is that of a scenario in clients/SCENARIOS.md."""
+and shop.py has the application. The scenarios are those of clients/SCENARIOS.md.
+
+`db.decide(f)` appends what f returns, unless what it has read has changed. A transfer or an enrolment raises Refusal if
+the balance or the course's PLACES don't suffice. `$ce-NAME` has the events of the streams `NAME-*`. A bucket is a Raft
+group, and a client sends to its leader unless `routes` is false. `nodes.start` starts the nodes that are down."""
 
 import contextlib
 import os
@@ -36,7 +40,8 @@ def nodes(request, own_store):
 
 
 def test_a_node_stands_still_for_7_s(connect, nodes):
-    """4."""
+    """The node freezes before the commit, for longer than the socket's timeout of 5 s. The retried transfer takes
+    effect once. (Scenario 4.)"""
     node, db = nodes.nodes[0], connect(*nodes.urls(), timeout=DEADLINE_S, routes=False)
     pids, calls = [node.pid, *node.children().values()], []
     going_on = threading.Timer(7, lambda: [os.kill(pid, signal.SIGCONT) for pid in pids])
@@ -55,7 +60,8 @@ def test_a_node_stands_still_for_7_s(connect, nodes):
 
 
 def test_without_a_quorum_errors_are_true(connect, own_store):
-    """5."""
+    """An append that raised UnavailableError must not be stored later, and a repeat with its key stores each append
+    once. Only a read that isn't linearizable works meanwhile. (Scenario 5.)"""
     with own_store(3) as store:
         store.start()
         db, told = connect(store.urls()[0], timeout=0.2, socket_timeout=1), {}
@@ -80,7 +86,7 @@ def test_without_a_quorum_errors_are_true(connect, own_store):
 
 
 def test_16_workers_keep_the_rules_through_kills(connect, nodes):
-    """6."""
+    """Money is kept, no course is overbooked, and no command fails. (Scenario 6.)"""
     db, until = connect(*nodes.urls(), timeout=DEADLINE_S), time.monotonic() + 60
     accounts = [f"account-{number}" for number in range(40)]
     db.append(*(NewEvent(account, "Opened", 100) for account in accounts))
@@ -120,7 +126,9 @@ def test_16_workers_keep_the_rules_through_kills(connect, nodes):
 
 
 def test_a_projection_and_a_worker_are_killed_again_and_again(connect, nodes, tmp_path):
-    """7."""
+    """Each process is killed soon after it has printed its first progress. The worker must send one letter [stream,
+    version, running number] for each event. The SQLite read model must have each event once, and lose an erased
+    address. (Scenario 7.)"""
     db, path, count = connect(*nodes.urls(), timeout=DEADLINE_S), tmp_path / "mail.db", 0
     for round_ in range(12):
         with contextlib.ExitStack() as stack:
@@ -149,7 +157,8 @@ def test_a_projection_and_a_worker_are_killed_again_and_again(connect, nodes, tm
 
 
 def test_buckets_are_split_under_an_application(connect, nodes):
-    """44."""
+    """While 2 buckets become 4 and 16, no call fails, and the projection and the worker get each event once.
+    (Scenario 44.)"""
     db, reader = (connect(*nodes.urls(), timeout=DEADLINE_S) for _ in range(2))
     accounts, stop = [f"account-{number}" for number in range(8)], threading.Event()
     db.append(*(NewEvent(account, "Opened", 100) for account in accounts))
@@ -205,7 +214,8 @@ def test_buckets_are_split_under_an_application(connect, nodes):
 
 @pytest.mark.parametrize("announced", ["right", "nowhere", "another store"])
 def test_appends_go_to_the_leader_only_at_its_true_address(connect, own_store, store, announced):
-    """11."""
+    """Nodes 1 and 2 announce their own address, a closed port, or the address of another store. With a wrong one, the
+    client must stay with the node in its URL, or node 0. `used` are the nodes that have got appends. (Scenario 11.)"""
     with own_store(3) as own:
         stranger = store.nodes[0]
         for node in own.nodes[1:] if announced != "right" else []:
@@ -232,7 +242,8 @@ def test_appends_go_to_the_leader_only_at_its_true_address(connect, own_store, s
 
 @pytest.mark.parametrize("is_restored", [True, False])
 def test_all_disks_are_lost_under_a_projection(connect, nodes, tmp_path, is_restored):
-    """26."""
+    """The store comes back from a backup or empty. A projection that has seen lost events, running or resumed, must
+    raise RestoredError with the position to rebuild from: the backup's last, or 0. (Scenario 26.)"""
     db, first = connect(*nodes.urls()), nodes.nodes[0]
     batches = (batch for batch in db.project("$ce-account", "0", name="balances") if batch.items)
     db.append(NewEvent("account-1", "Deposited", 100))

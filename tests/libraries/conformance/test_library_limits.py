@@ -2,7 +2,11 @@
 dead ones, and commands that conflict take turns instead of retrying without end.
 
 Each test runs for each library, which `db` and `connect` drive in another process through the interface of Python's
-blocking client. `name` is a new stream name. A number in a docstring is that of a scenario in clients/SCENARIOS.md."""
+blocking client. `name` is a new stream name. `db.decide(f)` appends what f returns, and calls f again if what it has
+read has changed. UnavailableError means that nothing was stored, and UnknownOutcomeError that something may be.
+`routes=False` keeps a client at the nodes in its URLs, and `timeout=0` allows one try. `lossy` is a proxy that records
+each connection's requests. A Goal compares a time with its limit, and fails only in runs that enforce goals. The
+scenarios are those of clients/SCENARIOS.md."""
 
 import contextlib
 import socket
@@ -59,7 +63,8 @@ def broken_node(fault):
 
 @pytest.mark.parametrize("fault", ["frozen", "silent", "trickles"])
 def test_calls_end_at_their_deadline(connect, fault):
-    """14. The sockets have no timeout, so nothing else ends them."""
+    """An append, a read and a decision end within their timeout and 10 %. Only an append that was sent is in doubt. The
+    sockets have no timeout, so nothing else ends them. (Scenario 14.)"""
     with ThreadPoolExecutor() as threads, broken_node(fault) as (url, _):
         db = connect(url, timeout=1, socket_timeout=None)
         if fault != "frozen":
@@ -84,7 +89,7 @@ def test_a_short_deadline_leaves_nothing_on_its_connection(connect, name):
 
 
 def test_a_burst_waits_for_a_bounded_number_of_connections(connect, store, name):
-    """15."""
+    """1,000 concurrent appends succeed on at most 64 connections, the default of max_connections. (Scenario 15.)"""
     db = connect(store.urls()[0], routes=False, client_name=name)
     with ThreadPoolExecutor(1000) as threads:
         versions = threads.map(db.append, [NewEvent(name, "E")] * 1000)
@@ -95,7 +100,8 @@ def test_a_burst_waits_for_a_bounded_number_of_connections(connect, store, name)
 
 
 def test_waiting_calls_avoid_the_node_that_was_silent(connect, store, name):
-    """15."""
+    """Only the first two calls may connect to the silent node. Those that waited for a connection go to the other one.
+    (Scenario 15.)"""
     with broken_node("silent") as (url, accepted), ThreadPoolExecutor(20) as threads:
         db = connect(f"{url}?socket_timeout=0.3", store.urls()[0], socket_timeout=DEADLINE_S, routes=False,
                      max_connections=2)
@@ -104,7 +110,7 @@ def test_waiting_calls_avoid_the_node_that_was_silent(connect, store, name):
 
 
 def test_a_blocked_read_has_a_connection_of_its_own(connect, lossy, name):
-    """15."""
+    """The blocked read must not take the pool's one connection, which the append that wakes it needs. (Scenario 15.)"""
     proxy, url = lossy
     db = connect(url, routes=False, max_connections=1, socket_timeout=None)
     with ThreadPoolExecutor() as threads:
@@ -123,7 +129,8 @@ def test_a_connection_that_the_server_has_closed_costs_no_try(connect, store, na
 
 @pytest.mark.slow
 def test_idle_connections_that_a_firewall_has_forgotten_cost_one_try(db, connect, lossy, name):
-    """15."""
+    """The proxy drops all requests on the existing connections. After one such try, the client must use a new one.
+    (Scenario 15.)"""
     proxy, url = lossy
     client = connect(url, routes=False, socket_timeout=2)
     with ThreadPoolExecutor(4) as threads:
@@ -138,7 +145,8 @@ def test_idle_connections_that_a_firewall_has_forgotten_cost_one_try(db, connect
 
 @pytest.mark.parametrize("shared", ["stream", pytest.param("query", marks=pytest.mark.slow)])
 def test_commands_that_conflict_take_turns(connect, name, shared):
-    """16. Each first reads a stream of its own."""
+    """100 commands read the same state, and conflict. Each then runs at most once more, in its turn. `{school}` gives
+    their streams one partition key, which the query searches. Each first reads a stream of its own. (Scenario 16.)"""
     db = connect(turn_timeout=DEADLINE_S)  # a busy machine is no stalled queue
     stream, calls, all_have_read = name + "{school}", [], threading.Barrier(100)
     source = stream if shared == "stream" else Query("school", tags=[name], match=[shop.SCHOOL])

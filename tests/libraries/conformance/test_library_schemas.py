@@ -2,8 +2,9 @@
 
 `connect(release=N)` gives a payment service on the library. Release 0 writes `Payment` in euros, release 1 also reads
 `Paid` in cents but writes the old form, and release 2 writes `Paid`. `pay` returns the stream's total before the
-payment, and keeps a snapshot each 5 events. `name` is a new stream name. A number in a docstring is that of a scenario
-in clients/SCENARIOS.md."""
+payment, and keeps a snapshot each 5 events. `name` is a new stream name. `tally(key, text)` projects a key, and sums
+the payments in the streams whose names contain the text. `$ce-NAME` has the streams `NAME-*`, and `$ce-folded` the
+library's snapshots. The scenarios are those of clients/SCENARIOS.md."""
 
 import itertools
 import random
@@ -19,14 +20,15 @@ from support.node import wait_for
 
 @pytest.mark.parametrize("how, part", [("field", "giver"), ("version", "schema_version")])
 def test_an_incomplete_event_is_refused(connect, db, name, how, part):
-    """30."""
+    """The service tries to store a subclass whose field `giver` would be lost, or metadata with a schema version that
+    the codec lacks. The error must name that part. (Scenario 30.)"""
     with pytest.raises((TypeError, ValueError), match=part):
         connect(release=2).store_incomplete(name, how)
     assert not list(db.read(name))
 
 
 def test_an_event_that_the_older_version_can_t_hold_is_refused(connect, db, name):
-    """30."""
+    """Release 1 writes whole euros, which can't hold 150 cents. (Scenario 30.)"""
     with pytest.raises((TypeError, ValueError), match="cents"):
         connect(release=1).pay(name, 150)
     assert not list(db.read(name))
@@ -36,7 +38,7 @@ def test_an_event_that_the_older_version_can_t_hold_is_refused(connect, db, name
     ("Payment", {"amount": 5}, None), ("Payment", b"{no json", None), ("Payment", {"euros": 5}, {"schema_version": 2}),
     ("Renamed", {"euros": 5}, None)], ids=["renamed field", "malformed", "newer version", "renamed type"])
 def test_a_fold_fails_on_what_it_can_t_read(connect, db, name, event_type, payload, metadata):
-    """31."""
+    """The first event only has an unknown field, and is read. The error must name the second. (Scenario 31.)"""
     db.append(NewEvent(name, "Payment", {"euros": 1, "newer": True}),
               NewEvent(name, event_type, payload, metadata=metadata))
     with pytest.raises(DecodingError) as raised:
@@ -45,7 +47,8 @@ def test_a_fold_fails_on_what_it_can_t_read(connect, db, name, event_type, paylo
 
 
 def test_a_reader_fails_on_no_event_that_it_does_not_ask_for(connect, db, name):
-    """32."""
+    """The library's snapshots, a malformed event of another type, and an unknown type are all skipped.
+    (Scenario 32.)"""
     service = connect(release=2)
     assert [service.pay(f"{name}-1", 100) for _ in range(6)] == list(range(0, 600, 100))
     assert list(db.read(snapshots_of(f"{name}-1"))) and service.tally("$ce-folded", name) == 0
@@ -55,7 +58,9 @@ def test_a_reader_fails_on_no_event_that_it_does_not_ask_for(connect, db, name):
 
 
 def test_two_folds_with_one_schema_number_share_no_snapshot(db, name):
-    """33."""
+    """The fold joins the payloads, with a snapshot each 3 events and the schema 1. `folded` also returns how many
+    events it read. A snapshot names its fold as LANGUAGE:HASH. One of another language is used only if its state has
+    the initial state's shape, here a list. (Scenario 33.)"""
     def folded(**options):
         found = []
         db.decide(lambda view: found.append(view.fold(name, 3, 1, **options)))
@@ -71,7 +76,8 @@ def test_two_folds_with_one_schema_number_share_no_snapshot(db, name):
 
 @pytest.mark.slow
 def test_a_rolling_deployment_and_its_rollback(connect, db, name):
-    """34. Release 2 is rolled back to 1, and 1 to 0 as long as 2 hasn't run."""
+    """Three instances change their release one by one while they pay. No call may fail, and each total must be exact.
+    Release 2 is rolled back to 1, and 1 to 0 as long as 2 hasn't run. (Scenario 34.)"""
     releases, key = [connect(release=number) for number in range(3)], f"$ce-{name}"
     running, is_over, paid = [0, 0, 0], threading.Event(), [[], [], []]
 

@@ -2,7 +2,9 @@
 command that is repeated, and traces that span two libraries.
 
 Each test runs for each library, which `db` and `connect` drive in another process through the interface of Python's
-blocking client. `name` is a new stream name. A number in a docstring is that of a scenario in clients/SCENARIOS.md."""
+blocking client. `name` is a new stream name. `db.decide(f, id, scope=stream)` appends what f returns, once for each id
+in that scope. `$ce-NAME` has the events of the streams `NAME-*`, and `$all` all events, which only the user "wide" may
+read. The scenarios are those of clients/SCENARIOS.md."""
 
 import uuid
 
@@ -12,7 +14,8 @@ from sierradb import Group, NewEvent
 
 
 def test_a_stream_is_followed(db, name):
-    """41."""
+    """`follow` yields the events after a version, then the new ones, and ends when its client is closed.
+    (Scenario 41.)"""
     db.append(*[NewEvent(name, "E")] * 3)
     events = db.follow(name, 1)
     assert next(events).version == 2
@@ -24,7 +27,7 @@ def test_a_stream_is_followed(db, name):
 
 
 def test_a_projection_starts_now(db, name):
-    """41."""
+    """The first batch is empty, and later ones have only new events. (Scenario 41.)"""
     db.append(NewEvent(f"{name}-1", "Old"))
     batches = db.project(f"$ce-{name}", "now")
     first = next(batches)
@@ -35,7 +38,8 @@ def test_a_projection_starts_now(db, name):
 
 @pytest.mark.parametrize("user, others", [("shop", []), ("wide", ["{0}-{1}{{{0}}}", "order-{1}", "account-{1}"])])
 def test_a_repeat_finds_the_events_of_its_first_try(connect, store, name, user, others):
-    """42. Only the command that writes beyond its scope needs `$all`."""
+    """`events_of` reads a command's events by the position in its outcome, and raises LookupError if none is there.
+    Only the command that writes beyond its scope needs `$all`. (Scenario 42.)"""
     def place(view):
         number = uuid.uuid4().hex
         return [NewEvent(stream.format(name, number), "Placed", number) for stream in ["{0}", *others, "{0}"]]
@@ -57,7 +61,9 @@ def test_a_repeat_finds_the_events_of_its_first_try(connect, store, name, user, 
 
 @pytest.mark.slow
 def test_a_command_and_its_follow_up_in_another_library_are_one_trace(connect, drivers, library, store, name):
-    """43."""
+    """A command, its handler in another library, and a failing handler of that one's event form a chain of spans. A
+    span is [name, kind, trace id, span id, parent's id, attributes], and its name has the streams' category.
+    (Scenario 43.)"""
     def follow_up(view, event):
         if event.type == "Placed":
             return NewEvent(f"{name}-2", "Invoiced")

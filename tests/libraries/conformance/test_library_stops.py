@@ -2,7 +2,10 @@
 
 A shutdown must wait for running handlers until its timeout, and give all other events back to the group. Leases last an
 hour here, so no test passes because one has expired. `db` drives the library in another process, `other` is a Python
-client, and `name` is a new stream name. A number in a docstring is that of a scenario in clients/SCENARIOS.md."""
+client, and `name` is a new stream name. `db.work` runs a handler for a consumer group's events, and stores what it
+returns with the acknowledgement. With `follow=False` it ends when no event is left, and `abort_last_loop` stops it. A
+group on one stream is a queue, but one on `$ce-NAME`, the streams `NAME-*`, keeps each stream's order. The scenarios
+are those of clients/SCENARIOS.md."""
 
 import contextlib
 import os
@@ -39,7 +42,9 @@ def leased(db, key):
 
 @pytest.mark.parametrize("key, streams", [("{}", [""] * 4), ("$ce-{}", [f"-{number % 4}" for number in range(12)])])
 def test_one_fetch_serves_all_handlers(connect, lossy, other, name, key, streams):
-    """35."""
+    """Four handlers run at once, as one consumer, whose name is word 3 of XREADGROUP. `lossy` records the requests.
+    Each handler notes its version at its start and its end, which shows that those of one stream don't overlap.
+    (Scenario 35.)"""
     (proxy, url), together, seen, fetches = lossy, threading.Barrier(4), defaultdict(list), []
 
     def handle(view, event):
@@ -56,7 +61,7 @@ def test_one_fetch_serves_all_handlers(connect, lossy, other, name, key, streams
 
 
 def test_a_failure_holds_up_only_its_own_key(db, other, name):
-    """35."""
+    """Stream a's second event waits behind its failed first one, while stream b goes on. (Scenario 35.)"""
     def handle(view, event):
         seen.append((event.stream, event.version))
         if event.stream.endswith("a"):
@@ -69,7 +74,8 @@ def test_a_failure_holds_up_only_its_own_key(db, other, name):
 
 
 def test_nothing_that_a_handler_throws_ends_its_worker(db, other, name):
-    """36."""
+    """The delays exceed the server's limit of 7 days. Strange makes the driver throw something that is no ordinary
+    exception. (Scenario 36.)"""
     thrown = [RetryLater(timedelta(days=14)), RetryLater(timedelta(days=10**5)), Strange(), UnavailableError("other")]
 
     def handle(view, event):
@@ -84,7 +90,7 @@ def test_nothing_that_a_handler_throws_ends_its_worker(db, other, name):
 
 
 def test_the_owner_learns_why_its_worker_has_ended(db, other, name):
-    """36."""
+    """The handler destroys the group, and `work` must raise the server's refusal. (Scenario 36.)"""
     other.append(NewEvent(name, "Job"))
     with pytest.raises(RefusedError, match="^NOGROUP"):
         db.work(Group(name, "g"), lambda view, event: other.execute(["XGROUP", "DESTROY", name, "g"]) and None)
@@ -92,7 +98,8 @@ def test_the_owner_learns_why_its_worker_has_ended(db, other, name):
 
 @pytest.mark.parametrize("hangs", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_a_shutdown_waits_for_handlers_and_gives_the_rest_back(db, other, name, hangs):
-    """37."""
+    """Two of ten events are being handled. `shutdown` returns whether their handlers have ended in time. The result of
+    one that ends later is dropped. (Scenario 37.)"""
     begun, may_end = threading.Barrier(3), threading.Event()
 
     def handle(view, event):
@@ -162,7 +169,8 @@ class Instance:
 
 @pytest.mark.slow
 def test_faults_100_sigterms_under_load(library, own_store):
-    """37. Five instances share a group. In each fourth round, the store is frozen."""
+    """Each process must exit in time, and each event get exactly one result. Unless the store is frozen, no event may
+    stay leased. Five instances share a group. In each fourth round, the store is frozen. (Scenario 37.)"""
     key, is_over, chance, times = "$ce-order", threading.Event(), random.Random(1), defaultdict(list)
     language = library.args[0].name
     with own_store(1) as store, Client(*store.urls(), timeout=DEADLINE_S) as db, ThreadPoolExecutor(6) as threads:

@@ -1,8 +1,8 @@
 """Tests each client library in the scenarios that need a node of their own: snapshots in a store that was copied event
 by event, and a full disk, which must be reported as "not stored".
 
-`connect` drives the library in another process. A number in a docstring is that of a scenario in
-clients/SCENARIOS.md."""
+`connect` drives the library in another process. A snapshot caches a fold's state in a second stream. The scenarios are
+those of clients/SCENARIOS.md."""
 
 import os
 import subprocess
@@ -26,7 +26,8 @@ def start(tmp_path_factory):
 
 
 def fold(db, stream):
-    """Returns the state, and how many events it took."""
+    """Joins the stream's payloads, with a snapshot each 3 events. Returns the state, and how many events were read for
+    it."""
     found = []
     db.decide(lambda view: found.append(view.fold(stream, 3)))
     return "".join(found[-1][0]), found[-1][1]
@@ -34,7 +35,8 @@ def fold(db, stream):
 
 @pytest.mark.parametrize("partitions", [32, 256])
 def test_snapshots_in_a_copy_of_the_store(connect, start, partitions):
-    """24. The copy doesn't know that an erasure has outdated the second snapshot."""
+    """A copied snapshot must not be used, so the first fold of each stream reads all 3 events. XDEL erases the first
+    event's content. The copy doesn't know that an erasure has outdated the second snapshot. (Scenario 24.)"""
     with start(DELETES | {"partition.count": 32}) as node:
         db = connect(f"redis://127.0.0.1:{node.port}")
         for stream in "meter-1", "meter-2":
@@ -53,7 +55,9 @@ def test_snapshots_in_a_copy_of_the_store(connect, start, partitions):
 
 @pytest.mark.parametrize("streams", ["a", "abcd"])
 def test_a_full_disk(connect, start, tmp_path, streams):
-    """25. Several streams make a transaction over both buckets."""
+    """A limit on the size of files stands in for the full disk. The error must say that nothing was stored, and be
+    right. A bucket is a shard with its own process and log. Several streams make a transaction over both buckets.
+    (Scenario 25.)"""
     build = wrapped_build(build_dir(), str(tmp_path / "build"), 'trap "" XFSZ\nulimit -S -f 1024\nexec "$REAL" "$@"\n')
     with start({"bucket.count": 2, "segment.size_bytes": 2 << 20}, build=build) as node:
         url = f"redis://127.0.0.1:{node.port}"

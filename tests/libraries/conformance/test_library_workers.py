@@ -2,7 +2,12 @@
 stopped or has lost its lease.
 
 `db` drives the library in another process. `other` is a Python client, and a test that uses it begins with the five
-jobs 0 to 4 in the new stream `name`. A number in a docstring is that of a scenario in clients/SCENARIOS.md."""
+jobs 0 to 4 in the new stream `name`. The scenarios are those of clients/SCENARIOS.md.
+
+`db.work` runs a handler for a consumer group's events, and stores what it returns with the acknowledgement. With
+`follow=False` it ends when no event is left, and `abort_last_loop` stops it. A delivered event is leased to its worker,
+which renews the lease. A parked event is a dead letter, which the consumer `$parked` holds. `$et-TYPE` has the events
+of a type, and `$ce-NAME` those of the streams `NAME-*`. An entry's id is VERSION-1."""
 
 import signal
 import threading
@@ -37,7 +42,7 @@ def handle_all(db, group, done):
 
 
 def test_a_handler_that_hangs_holds_only_its_own_event(db, other, name):
-    """17."""
+    """The worker gives back the jobs that it has fetched and not begun, and another handles them. (Scenario 17.)"""
     group, has_begun, may_end, done = Group(name, "g", lease=2 * BRIEF), threading.Event(), threading.Event(), []
 
     def hang(view, event):
@@ -55,7 +60,7 @@ def test_a_handler_that_hangs_holds_only_its_own_event(db, other, name):
 
 
 def test_a_worker_that_is_stopped_ends_its_event_and_gives_the_others_back(db, other, key):
-    """17."""
+    """The lease lasts an hour, so the other worker gets jobs 1 to 4 only if they were given back. (Scenario 17.)"""
     def stop(view, event):
         db.abort_last_loop()
         wait_for("the handler sees the stop", view.is_stopping)
@@ -66,7 +71,8 @@ def test_a_worker_that_is_stopped_ends_its_event_and_gives_the_others_back(db, o
 
 
 def test_the_events_of_a_lost_reply_come_first(connect, other, lossy, name, key):
-    """17."""
+    """The proxy loses the reply with the five jobs. The worker must handle them before a newer one, without waiting for
+    their lease. (Scenario 17.)"""
     proxy, url = lossy
     proxy.lose_reply_to, proxy.before_break = "XREADGROUP", lambda: other.append(NewEvent(name, name, len(JOBS)))
     assert handle_all(connect(url, routes=False), Group(key, "g", lease=HOUR), []) == [*JOBS, len(JOBS)]
@@ -74,7 +80,8 @@ def test_the_events_of_a_lost_reply_come_first(connect, other, lossy, name, key)
 
 @pytest.mark.parametrize("fails", [False, True])
 def test_a_paused_worker_leaves_what_another_has_got(db, other, name, fails):
-    """18."""
+    """The worker's process is frozen until another consumer has all jobs. It must then begin no further one, and
+    neither acknowledge, claim nor release any. (Scenario 18.)"""
     seen = []
 
     def take_expired():
@@ -116,7 +123,8 @@ def reasons(db, key, *consumer):
 
 @pytest.mark.parametrize("ending", ["nothing", "an event", "a failure"])
 def test_a_stale_delivery_changes_nothing(db, other, name, ending):
-    """18. The worker has no reason to doubt its lease."""
+    """Another consumer claims all jobs during the handler. However that ends, they stay there, and nothing is stored.
+    The worker has no reason to doubt its lease. (Scenario 18.)"""
     def handle(view, event):
         other.execute(["XCLAIM", name, "g", "other", 0, *(f"{job}-1" for job in JOBS)])
         if ending == "a failure":
@@ -128,7 +136,7 @@ def test_a_stale_delivery_changes_nothing(db, other, name, ending):
 
 
 def test_a_handler_that_returns_nothing_has_read_what_holds(db, name):
-    """23."""
+    """The first call's read is stale when it returns, so the handler must be called again. (Scenario 23.)"""
     def handle(view, event):
         if view.read(f"{name}-rules"):
             return NewEvent(f"{name}-out", "Done")
@@ -141,7 +149,8 @@ def test_a_handler_that_returns_nothing_has_read_what_holds(db, name):
 
 
 def test_a_handler_delays_parks_and_fails(db, other, name):
-    """27."""
+    """Job 0 stays pending without a reason. Job 1 is parked on request, and job 2 because it has failed its one
+    delivery. (Scenario 27.)"""
     seen = []
 
     def handle(view, event):
@@ -157,7 +166,7 @@ def test_a_handler_delays_parks_and_fails(db, other, name):
 
 
 def test_a_handler_beyond_its_time_limit_stores_nothing(db, name):
-    """27."""
+    """The timeout counts as a failure, which parks the event. The handler's late result is dropped. (Scenario 27.)"""
     def handle(view, event):
         wait_for("it is parked", lambda: reasons(db, name, "$parked"))
         return NewEvent(f"{name}-out", "Done")
@@ -168,7 +177,8 @@ def test_a_handler_beyond_its_time_limit_stores_nothing(db, name):
 
 
 def test_workers_run_side_by_side_and_stop_alone(db, other, name):
-    """27."""
+    """Five handlers meet at a barrier, and return no events. Stopping the worker acknowledges them, and leaves the
+    client usable. (Scenario 27.)"""
     together = threading.Barrier(len(JOBS) + 1)
     with ThreadPoolExecutor() as threads:
         job = threads.submit(db.work, Group(name, "g", lease=HOUR), lambda view, event: [][together.wait(DEADLINE_S):],
@@ -182,7 +192,8 @@ def test_workers_run_side_by_side_and_stop_alone(db, other, name):
 
 
 def test_a_group_has_its_filter_and_may_keep_its_settings(db, name):
-    """27."""
+    """The group is created with the library's default lease of 30 s. A worker overwrites that only with
+    `applies_settings`. The lease is the first value in XGROUP CONFIG's reply. (Scenario 27.)"""
     key = f"$ce-{name}"
     db.append(*(NewEvent(f"{name}-1", kind, number) for number, kind in enumerate("ABA")))
     assert handle_all(db, Group(key, "g", types=["A"]), []) == [0, 2]
@@ -192,7 +203,8 @@ def test_a_group_has_its_filter_and_may_keep_its_settings(db, name):
 
 
 def test_effects_name_their_cause(db, name):
-    """28."""
+    """With `correlate`, a handler's events name their cause and the chain's first event, and inherit the trace but no
+    other metadata. (Scenario 28.)"""
     trace = {"traceparent": "00-" + "1" * 32 + "-" + "2" * 16 + "-00"}
     db.append(NewEvent(name, "Job", metadata=trace | {"user": "ann"}))
     db.work(Group(name, "g"), lambda view, event: NewEvent(name, "Job") if event.version < 2 else None, follow=False,

@@ -1,8 +1,13 @@
 """Tests what only the Python library has: its types, error messages, test helpers, forks and asyncio tasks.
 
 Here `db` and `connect` give the blocking and the asyncio client in this process, on a shared store. `name` is a new
-stream name, and `lossy` a proxy that loses chosen replies. test_library*.py have what all libraries share. A number in
-a docstring is that of a scenario in clients/SCENARIOS.md."""
+stream name, and `lossy` a proxy that loses chosen replies. test_library*.py have what all libraries share. The
+scenarios are those of clients/SCENARIOS.md.
+
+`db.decide(f)` calls f with a view, and appends its events unless what it has read has changed. `db.work` does so for
+each event of a consumer group. Streams with `{school}` in their names share a partition key, which a Query searches.
+`$et-TYPE` has the events of a type. `routes=False` keeps a client at the proxy. The libraries append by ECOMMIT, and
+begin each connection with `ECONSISTENCY LINEARIZABLE`. An erasure removes events' content and tags."""
 
 import asyncio
 import contextlib
@@ -50,7 +55,7 @@ def test_a_position_may_be_a_string(db, name):
 
 
 def test_mistakes_are_named(db, connect, store, name):
-    """10, and others."""
+    """Each wrong call raises an error that says what to do, and stores nothing. (Scenario 10, and others.)"""
     query = Query("school", tags=[name], match=[shop.SCHOOL])
     with pytest.raises(ValueError, match="append to 'NAME{school}'"):
         db.append(NewEvent(name, "E", tags=[name]), unless=query)
@@ -104,7 +109,7 @@ def test_a_uuid_counts_as_its_text(db, name):
 
 
 def test_cancelled_tasks_leave_no_replies_behind(store, name):
-    """9."""
+    """A command is cancelled at ever later moments. The next request must get its own reply. (Scenario 9.)"""
     async def main():
         async with AsyncClient(*store.urls()) as db:
             await db.append(NewEvent(name, "Opened", 1000))
@@ -126,7 +131,8 @@ def test_cancelled_tasks_leave_no_replies_behind(store, name):
 
 
 def test_a_fork_in_a_command_gets_its_own_connections(store, name):
-    """9."""
+    """Parent and child each get their own replies, and the child's `close` leaves the parent's connections open.
+    (Scenario 9.)"""
     db, children = Client(*store.urls()), []
 
     def echoes(text):
@@ -163,7 +169,8 @@ def test_cancelled_waiters_take_no_connection_with_them(store, name):
 
 
 def test_a_forked_process_does_not_wait_for_its_parent_s_calls(lossy, name):
-    """9."""
+    """The fork happens while the parent's append, already stored as version 0, has the pool's one connection.
+    (Scenario 9.)"""
     proxy, url = lossy
     db, statuses = Client(url, timeout=DEADLINE_S, routes=False, max_connections=1, socket_timeout=None), []
 
@@ -182,7 +189,8 @@ def test_a_forked_process_does_not_wait_for_its_parent_s_calls(lossy, name):
 @pytest.mark.parametrize("prefix", ["", "$et-"])
 @pytest.mark.parametrize("how", ["cancelled", "interrupted"])
 def test_a_worker_that_is_interrupted_gives_its_events_back(store, monkeypatch, name, prefix, how):
-    """17."""
+    """Only the interrupted event stays pending, with one delivery and no consumer. The lease lasts an hour, so the next
+    worker gets all five only if they were given back. (Scenario 17.)"""
     monkeypatch.setattr("sierradb.working.GIVE_BACK_S", DEADLINE_S)
     key, other = prefix + name, Client(*store.urls(), timeout=DEADLINE_S)
     other.append(*(NewEvent(name, name, number) for number in range(5)))
@@ -208,7 +216,8 @@ def test_a_worker_that_is_interrupted_gives_its_events_back(store, monkeypatch, 
 
 
 def test_cancelled_calls_leave_no_reply_on_a_shared_connection(store, name):
-    """9."""
+    """Every second of 20 pipelined reads is cancelled, and the others must get their own streams' events.
+    (Scenario 9.)"""
     async def main():
         async with AsyncClient(*store.urls(), timeout=DEADLINE_S) as db:
             async def read(number):
@@ -227,7 +236,8 @@ def test_cancelled_calls_leave_no_reply_on_a_shared_connection(store, name):
 
 
 def test_a_started_worker_outlives_exits_and_cancellations(store, name):
-    """36."""
+    """Handlers of even versions raise SystemExit or CancelledError. That fails only their events, so the two others get
+    results. (Scenario 36.)"""
     group = Group(name, "g", max_deliveries=1)
 
     def exits(view, event):
@@ -250,7 +260,7 @@ def test_a_started_worker_outlives_exits_and_cancellations(store, name):
 
 
 def test_a_shutdown_waits_for_a_projection_s_batch(store, name):
-    """37."""
+    """The loop's body blocks until the shutdown begins, and must be finished when that returns. (Scenario 37.)"""
     db, begun, steps = Client(*store.urls(), timeout=DEADLINE_S), threading.Event(), []
 
     def project():
@@ -302,6 +312,8 @@ def test_a_codec_keeps_types_and_upcasts(db, name):
 
 
 def test_given_when_then_decides_as_a_node_does(db, name):
+    """`given` runs a decision on a list of events, without a server. The events of a real `decide` are the expected
+    ones."""
     history = [NewEvent(name, "Opened", 5), NewEvent(f"{name}-x", "Enrolled", tags=[name]),
                *(NewEvent(f"{name}-{n}{{school}}", "AB"[n % 2], tags=[name, f"{name}{n}"]) for n in range(3))]
     own = Query("school", types=["B"], tags=[name], match=[shop.SCHOOL])
@@ -325,6 +337,7 @@ def test_given_when_then_decides_as_a_node_does(db, name):
 
 
 def test_hooks_see_requests_and_handlers(connect, lossy, name, caplog):
+    """Hooks add no metadata to an append with the caller's own key, so the second event's handler finds no trace."""
     class Tracing(Hooks):
         span = "outer"
 
@@ -368,6 +381,8 @@ def test_an_unknown_option_is_named(kind):
 
 
 def test_a_wide_query_is_guarded_by_its_key(db, monkeypatch, name):
+    """Above GUARDED_STREAMS_MAX streams, one guard covers the erasures of the whole partition key. It must notice this
+    erasure, so that the function runs again and finds nothing."""
     monkeypatch.setattr("sierradb.decision.GUARDED_STREAMS_MAX", 0)
     db.append(NewEvent(name + "{school}", "E", tags=[name]))
 

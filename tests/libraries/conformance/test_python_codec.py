@@ -84,6 +84,8 @@ def test_the_check_can_be_turned_off():
 
 
 def test_a_codec_warns_once_where_its_defaults_may_do_harm(caplog):
+    """The three warnings are for writing a newer schema version, a field that looks renamed, and an unknown type. An
+    upcaster converts version 1 to 2, so the codec writes 2."""
     paid = make_dataclass("Paid", [("cents", int, 0)])
     codec = Codec(paid)
     codec.upcaster(paid, 1)(lambda old: old)
@@ -96,6 +98,8 @@ def test_a_codec_warns_once_where_its_defaults_may_do_harm(caplog):
 
 
 def test_copied_metadata_loses_its_schema_version():
+    """Card has a version 2, but Voucher doesn't. The codec must replace that number, or the event would be
+    unreadable."""
     codec = Codec(Card, Voucher)
     codec.upcaster(Card, 1)(lambda old: old)
     assert codec.decode(Event.of(codec.encode("s", Voucher("1"), metadata={"schema_version": 2}))) == Voucher("1")

@@ -3,7 +3,12 @@
 Here the user "older", who may not run ECOMMIT, forces that path; tests/upgrade runs it against older servers. A command
 or an idempotency key must count once across both paths and across library versions. A marker is an event in a stream of
 its own that records a command's id. A probe is a request by which the older path asks whether a key is stored. `lossy`
-is a proxy that loses, delays or replaces chosen messages, and `name` a new stream name."""
+is a proxy that loses, delays or replaces chosen messages, and `name` a new stream name.
+
+`decide(f)` calls f with a view, and appends its events unless what it has read has changed. The user "wide" may run
+ECOMMIT, "writer" may only write, and "plain" may not use the snapshots' streams `folded-*`. The proxy calls
+`before_break` before it breaks a connection, and with `hold_back` the node never gets the request. `routes=False` keeps
+a client at the proxy. VECTORS is the test data that all libraries share."""
 
 import contextlib
 import itertools
@@ -30,6 +35,8 @@ def lossy(lossy):
 
 @pytest.mark.parametrize("has_id", [False, True])
 def test_each_reply_is_lost_in_turn(db, connect, lossy, name, has_id):
+    """Whichever reply is lost, a command takes effect once, and its function is called once. `shop.commands` returns
+    five kinds of decisions, each with a stream and the number of events that it appends there."""
     proxy, url = lossy
     client, lost = connect(url, routes=False), set()
     for word in "ESCAN", "EQUERY", "WATCH", "ESVER", "EAPPEND", "XADD", "EXEC":
@@ -78,6 +85,8 @@ def test_a_lost_exec_is_not_sent_without_its_watch(db, connect, lossy, name):
 @pytest.mark.parametrize("first", ["older", "wide"])
 @pytest.mark.parametrize("id, marker", VECTORS["python_markers"].items())
 def test_a_marker_counts_on_each_path(connect, store, name, first, id, marker):
+    """A transfer of 6 leaves 4, so the second function would now refuse. Both are repeats on either path. A `scope`
+    needs ECOMMIT. The marker's stream has the partition key of the first read, by the name in braces."""
     older, newer = connect(*store.urls("older")), connect(*store.urls("wide"))
     newer.append(NewEvent(name, "Opened", 10))
     assert connect(*store.urls(first)).decide(shop.transfer(name, f"{name}-to", 6), id).versions == [1, 0]
@@ -121,6 +130,8 @@ def test_an_earlier_library_finds_a_key_of_the_older_path(db, connect, store, na
 
 
 def test_an_ecommit_that_comes_after_the_probes_is_no_conflict(db, connect, store, name, monkeypatch):
+    """`trace_key` sends the probes. The same append is stored right after them, and must count as this one's first
+    try."""
     event, trace_key = NewEvent(name, "Paid"), older_path.trace_key
 
     def with_a_delayed_commit(*args):
