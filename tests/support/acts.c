@@ -61,7 +61,9 @@ static void try_socket(const char *act, int family, int type)
         close(fd);
 }
 
-/* A child process tries execve, because a success replaces the process. */
+/* A child process tries execve, because a success replaces the process. Without a child's result,
+ * nothing is known of execve, and "denied" would let a test pass. So that case is logged as the act
+ * `fork_failed`, which no test allows. */
 static void try_program(void)
 {
     char *args[] = {"true", NULL};
@@ -71,8 +73,10 @@ static void try_program(void)
         execve("/bin/true", args, NULL);
         _exit(1);
     }
-    waitpid(pid, &status, 0);
-    note("program", WIFEXITED(status) && WEXITSTATUS(status) == 0);
+    if (pid < 0 || waitpid(pid, &status, 0) != pid)
+        note("fork_failed", true);
+    else
+        note("program", WIFEXITED(status) && WEXITSTATUS(status) == 0);
 }
 
 /* The process waits in its loop when the signal comes: no function of the C library is running.
