@@ -1,5 +1,6 @@
 """Disks that lose what wasn't synced, that lie about it, or are slow (disk.py)."""
 
+import contextlib
 import os
 import random
 import signal
@@ -17,7 +18,8 @@ def power_cut(trial, nodes, seed=0):
     """All of these nodes' processes end at once, and what they didn't sync is lost; then they start. Returns what was
     lost."""
     for pid in [pid for node in nodes for pid in node.pids()]:
-        os.kill(pid, signal.SIGKILL)
+        with contextlib.suppress(ProcessLookupError):  # A reload may just have ended this process.
+            os.kill(pid, signal.SIGKILL)
     lost = {}
     for node in nodes:
         node.kill()

@@ -42,6 +42,7 @@ def begin(node: ClusterNode, count: int) -> subprocess.Popen[str]:
         words, env=node.environment(), text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
     )
     wait_for("the plan", lambda: process.poll() is not None or phase_of(node) == "open", every=0.05)
+    assert not process.poll(), f"the command has failed: {process.communicate()[0]}"
     return process
 
 
@@ -142,6 +143,7 @@ def split_kills(trial: Trial) -> None:
     fill(trial, 16 << 20)
     with bank_and_order(trial):
         for count in 8, 16:
+            trial.cluster.wait_settled()  # The command refuses while the last killed netd is unreachable.
             begin(trial.cluster.nodes[0], count).kill()
             with killing(trial):
                 wait_switched(trial, count)

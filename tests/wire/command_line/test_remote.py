@@ -50,7 +50,7 @@ def test_events_go_and_come_encrypted(folder, node):
     login = ("--connect", f"localhost:{node.port}", "--cacert", "server.crt", "--password-file", "password")
     lines = "".join(f'{{"name":"Made","payload":"{"x" * 1000}{i}"}}\n' for i in range(3000))
     done = run_remote(folder, "append", *login, "far", input=lines)
-    assert (done.returncode, done.stderr) == (0, "3000 events stored\n") or "3000 events stored" in done.stdout, done
+    assert done.returncode == 0 and "3000 events stored" in done.stdout + done.stderr, done
     done = run_remote(folder, "tail", *login, "--from", "start", "--no-follow", "--json", "far")
     assert done.returncode == 0, done.stderr
     assert len(done.stdout.splitlines()) == 3000
