@@ -7,10 +7,13 @@
  * Only the leader of SPLIT_BUCKET decides, at the request of netd's coordinator. It checks each
  * change against the end of its log, uncommitted entries included. So a cancel lies at an even
  * step, a fence after an open plan, and a switch directly after the fence for which the coordinator
- * has collected the reports. Nobody else learns of a change before it is committed. The leaders of
- * the other buckets then copy the step from netd into their logs.
+ * has heard that all new buckets are complete. Nobody else learns of a change before it is
+ * committed. The leaders of the other buckets then copy the step from netd into their logs.
  *
- * The plan is stored like a change of a consumer group, so the groups' ledger has it. */
+ * A *generation* identifies a store with one set of buckets. A plan belongs to the parents'
+ * generation, and the children's generation is its identity. The plan is stored like a change of a
+ * consumer group, so the groups' ledger has it. A request is answered when its entry is committed.
+ */
 #include "bucketd/core/split/split.h"
 
 #include <inttypes.h>
@@ -78,6 +81,12 @@ static enum err decide(struct split *split, const struct msg_split_req *req, con
         *ret_why = "another plan is unfinished; see sierradb cluster status";
         return ERR_INVALID;
     }
+    /* netd numbers a plan after the newest one that it knows. A late copy of a request must not
+     * reopen a cancelled plan once its successor has been cancelled, too. */
+    if (req->change == SPLIT_PLAN && !is_same && has_plan && wanted.number < last.number) {
+        *ret_why = "a later plan has replaced this one; repeat the command";
+        return ERR_INVALID;
+    }
     if (req->change == SPLIT_PLAN && !is_same) {
         wanted.number = max_u64(wanted.number, has_plan ? last.number + 1 : 1);
         return begin_plan(split, groups, wanted, (uint32_t)req->random);
@@ -102,7 +111,9 @@ static enum err decide(struct split *split, const struct msg_split_req *req, con
 
 /* A restore trusts readers' checkpoints only if its backup's generation is among the store's
  * histories (proto/lineage.c). So the children's generation gets a history that shares every
- * position. */
+ * position. A history is one line of the store's life between restores. A store that has never
+ * recorded one first gets its initial history, whose id comes from the cluster's id or from its
+ * log's bootstrap id (`birth`). A split is no restore, so `restored` is carried over. */
 static enum err begin_plan(struct split *split, const struct groups *groups,
                            struct msg_split_plan plan, uint32_t random)
 {

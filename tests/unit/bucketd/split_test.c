@@ -47,7 +47,9 @@ static enum err change_plan(enum split_change change, uint64_t next_generation, 
 {
     static const uint8_t nodes[4];
     struct buf plan = {0};
-    msg_pack_split_plan(&plan, &(struct msg_split_plan){.next_generation = next_generation,
+    const uint64_t number = 1 + next_generation - NEXT_GENERATION;
+    msg_pack_split_plan(&plan, &(struct msg_split_plan){.number = number,
+                                                        .next_generation = next_generation,
                                                         .parents = 1,
                                                         .children = 2,
                                                         .replicas = 1,
@@ -226,6 +228,18 @@ START_TEST(only_one_plan_is_open)
 }
 END_TEST
 
+START_TEST(a_late_request_reopens_no_cancelled_plan)
+{
+    change(SPLIT_CANCEL);
+    change(SPLIT_PLAN);
+    ck_assert_int_eq(change_plan(SPLIT_PLAN, NEXT_GENERATION + 1, 0), ERR_OK);
+    ck_assert_int_eq(change_plan(SPLIT_CANCEL, NEXT_GENERATION + 1, 0), ERR_OK);
+    ck_assert_int_eq(change_plan(SPLIT_PLAN, NEXT_GENERATION, 0), ERR_INVALID);
+    start(parent);
+    ck_assert_uint_eq(last_of(parent, TAG_split_plan).u.split_plan.phase, SPLIT_CANCELLED);
+}
+END_TEST
+
 START_TEST(a_parent_lends_only_for_the_stored_plan)
 {
     tell_step(parent, 0);
@@ -305,6 +319,7 @@ int main(void)
     tcase_add_test(tcase, a_change_for_another_step_or_plan_does_nothing);
     tcase_add_loop_test(tcase, a_cancel_and_the_switch_exclude_each_other, 0, 2);
     tcase_add_test(tcase, only_one_plan_is_open);
+    tcase_add_test(tcase, a_late_request_reopens_no_cancelled_plan);
     tcase_add_test(tcase, a_parent_lends_only_for_the_stored_plan);
     tcase_add_test(tcase, a_divider_goes_on_after_each_restart);
     tcase_add_test(tcase, a_child_is_closed_at_the_fence_above_all_positions);
