@@ -10,7 +10,8 @@
  * The list consists of filter_word records. A pattern's *prefix* is its literal text before the
  * first wildcard. Each sorted prefix has in `shorter` the index of the nearest earlier one that it
  * begins with, or -1. The code calls event types *names*. The deletion log is the stream
- * `$deletions`. */
+ * `$deletions`. An empty list yields the NULL filter, which callers take to pass everything, the
+ * deletion log too; they must not give it to filter_passes, filter_fits or filter_cost. */
 #include "proto/filter.h"
 
 #include <stdlib.h>
@@ -232,9 +233,16 @@ bool filter_fits(const struct filter *filter, const struct filter_event *event)
            (!filter->has_key || has_key(filter, event));
 }
 
-/* Whether the event is a record of the deletion log that the filter hasn't asked for. A user's
- * permitted patterns serve as filters, so a pattern must match no more here than it does as a
- * permission. In a filter with event types, not even `*` asks for the deletion log. */
+/* Whether the event is a record of the deletion log that the filter hasn't asked for. That log
+ * tells of all streams. A user's permitted patterns serve as filters, so a pattern must match no
+ * more here than it does as a permission. Permissions use glob_match_key: unlike glob_match, it
+ * matches a name that begins with `$` only by `*` alone or by a pattern that begins with `$`, so
+ * `*s` doesn't grant `$deletions`.
+ *
+ * In a filter with event types, not even `*` asks for the deletion log, because applications use
+ * types such as "Deleted" for their own events. Only the four types of the server's records are
+ * hidden. Others pass: the placeholders in a copied store, and the events of a client's stream of
+ * this name, which version 0.1.0 allowed. */
 static bool hides_deletion(const struct filter *filter, struct span stream, struct span name)
 {
     if (!span_equal(stream, span_str(DELETIONS_STREAM)))

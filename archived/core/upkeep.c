@@ -8,7 +8,8 @@
  *
  * 1. Delete an object whose entries are all in objects of higher rank: its cover. It goes at once
  *    if both have the log's content. Otherwise a restore can use it to undo a deletion of events,
- *    so it stays until its cover is undo_ms old.
+ *    so it stays until its cover is undo_ms old. It also stays that long while it is itself in the
+ *    cover of a lower object (shields_another), whose wait would otherwise begin anew.
  * 2. Compare overlapping objects with the log, which tells step 1 whether they have its content.
  * 3. Merge a run of small adjacent objects: upload their entries as one object of the next level.
  * 4. Compare the objects whose entries compaction may have changed.
@@ -142,7 +143,8 @@ static bool shields_another(const struct listing *listing, const struct listed *
     return false;
 }
 
-/* Repeats the decision by other means: with the functions by which a restore chooses. */
+/* Repeats the decision by other means: with the functions by which a restore chooses.
+ * listing_choose skips the objects that are known to be damaged, so the cover counts as intact. */
 static void assert_deletable(const struct plan *plan, const struct listed *object)
 {
     const struct listing *listing = &plan->listing;

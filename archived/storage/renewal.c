@@ -3,7 +3,11 @@
  *
  * The thread that finds a renewal due makes it, so an idle store asks nobody. It holds
  * access->renewing meanwhile. The other threads go on with the old credentials while those last,
- * and otherwise wait for that one result. credentials.h decides when a renewal is due. */
+ * and otherwise wait for that one result.
+ *
+ * validity_is_due says that a renewal is due: for a role 15 minutes before its credentials expire
+ * (end_ms), or halfway if that is later, and for a file, which never expires, every 2 s. After a
+ * failure (failed_ms) it says no for a pause of 0.5 to 30 s. */
 #include "archived/storage/renewal.h"
 
 #include "archived/storage/provider.h"
@@ -26,6 +30,9 @@ enum err renewal_take(struct storage *storage, struct credentials *ret_credentia
     return err;
 }
 
+/* Handles the storage's refusal of *credentials, and returns whether it has put others there. If
+ * they are still the shared ones, validity_on_refused marks them as expired. That makes a renewal
+ * due, except during the pause after a failure, and makes all threads wait for it. */
 bool renewal_replace(struct storage *storage, struct credentials *credentials)
 {
     struct access *access = storage->access;
@@ -72,7 +79,8 @@ static void renew_if_due(struct storage *storage)
 }
 
 /* Gets new credentials, or records why that has failed. A failure isn't yet an error of the
- * request, so storage->error stays as it is. */
+ * request, so storage->error stays as it is. Without a role, access_reload_credentials reads the
+ * file or the AWS_* variables, and itself stores the result and its validity under the lock. */
 static void renew(struct storage *storage)
 {
     struct access *access = storage->access;

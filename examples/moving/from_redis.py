@@ -115,8 +115,9 @@ def lines(node: redis.Redis, key: bytes, name: str) -> Iterator[dict[str, object
             version += 1
             start = b"(" + entry
     for group in groups:
-        # An earlier run may have stored entries that are trimmed by now. Then only the end is known exactly, and any
-        # other position is too early, never too late.
+        # An earlier run may have stored entries that are trimmed by now, so the counts may be too low. A group that is
+        # done with all remaining entries, if any, starts at the end: as in Redis, it misses the trimmed ones that it
+        # hadn't read. Any other group may start too early, but skips no remaining entry that it hasn't acknowledged.
         position = "$" if done[group] == version and not is_whole else f"{done[group] - 1}-1" if done[group] else "0"
         command = ["sierradb", "run", "XGROUP", "CREATE", name, os.fsdecode(group), position, "MKSTREAM"]
         print(shlex.join(command), file=sys.stderr)

@@ -8,7 +8,8 @@
  * 2. A slow reply lowers it by the reply's size.
  * 3. Each second, the part above the minimum is cut to twice the recent peak of owed bytes.
  *
- * One read is always allowed, so reads never stall. The limit has a fixed minimum and maximum. */
+ * One read is always allowed, so reads never stall. The limit is LIMIT_BYTES_MIN plus
+ * `extra_bytes`. The rules change only the latter, and LIMIT_BYTES_MAX caps only that. */
 #include "netd/routing/credit.h"
 
 #include "common/limits.h"
@@ -42,6 +43,8 @@ void credit_take(struct credit *credit, uint32_t price)
     credit->peak_bytes = max_u64(credit->peak_bytes, credit->owed_bytes);
 }
 
+/* Rules 1 and 2. The router calls this before credit_give_back, so the read's price is still owed,
+ * and the limit is binding if one more such read wouldn't be allowed. */
 void credit_on_reply(struct credit *credit, uint32_t price, bool is_scan, const struct msg *reply,
                      uint64_t took_ms)
 {

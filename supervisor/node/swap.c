@@ -3,10 +3,21 @@
  * ones (children) from DIR/next/buckets to DIR/buckets. Tools call swap_check_complete, and refuse
  * a directory in which that is unfinished.
  *
- * swap_complete looks which of these directories exist, takes the step that split_rules.c names for
- * that, and looks again, so it resumes after a crash. All of them are synced before each look, so a
- * step never builds on a change that a power failure could undo, even if an earlier process made
- * it. */
+ * GENERATION is the id that the store has had since the switch, so each split retires its parents
+ * to a new name. swap_complete looks which directories exist, takes the first of these steps that
+ * applies (swap_next_step), and looks again, so it resumes after a crash:
+ *
+ * 1. MAKE_BUCKETS, if neither the retired directory nor DIR/buckets exists: a node without parents
+ *    gets an empty directory to retire, since only the retired one shows that step 2 is over.
+ * 2. RETIRE, if the retired directory doesn't exist. Until it does, DIR/buckets holds no children.
+ * 3. PROMOTE, if DIR/next/buckets exists and was built for this generation.
+ *
+ * Each step is one atomic mkdir or rename that makes its own condition false, so the loop ends. The
+ * directories whose entries a step may have changed are synced before each look, so a step never
+ * builds on a change that a power failure could undo, even if an earlier process made it.
+ *
+ * meta_end_swap clears `is_swapping` in memory, and the node saves meta.json later. After a crash
+ * before that, the next start finds no step left to take. */
 #include "supervisor/node/swap.h"
 
 #include <errno.h>
@@ -67,6 +78,8 @@ enum err swap_check_complete(const struct meta *meta, struct buf *error)
     return ERR_AGAIN;
 }
 
+/* Returns the bucket count that meta.json has now, or 0 if it can't be read. A backup or a check of
+ * a running node calls this to notice a switch, which voids what it has read meanwhile. */
 uint32_t swap_read_count(const char *dir)
 {
     struct buf ignored = {0};
@@ -90,6 +103,8 @@ static struct swap_paths paths_of(const struct meta *meta)
     return paths;
 }
 
+/* DIR/next changes only when the children leave it, so it needs a sync only once they are gone. A
+ * node without children may have no DIR/next at all. */
 static enum err sync_all(const char *dir, const struct swap_paths *paths, struct buf *error)
 {
     enum err err = datadir_sync_dir(paths->previous.text, error);

@@ -1,6 +1,6 @@
 """The base of the benchmarks that fail if they miss a threshold. Two sides are measured in alternating rounds, so that
 a change in the machine's speed affects both. Each result is printed and kept as a row, with whether it has met its
-threshold."""
+threshold. Nothing here fails a run: the calling benchmark does that, by the rows' "met"."""
 
 import statistics
 from collections.abc import Callable
@@ -28,6 +28,9 @@ class Thresholds:
         self.rows.append({"what": what, "result": result, "threshold": threshold, "met": met})
 
     def tell_times(self, what: str, unit: str, found: Rounds, least: float = 0, most: float = 0) -> None:
+        """Records the median of the rounds' ratios, ours divided by theirs (`report.paired`), and each side's median.
+
+        The ratio must be at least `least`. If that is 0, which means not given, it must be at most `most` instead."""
         ours, theirs = (report.number(statistics.median(side)) for side in found)
         times = report.paired(*found)
         threshold, met = (f"at least {least:g}", times >= least) if least else (f"at most {most:g}", times <= most)

@@ -17,6 +17,10 @@ rest. Each parent has one child here, whose replicas are explicit. Gossip may be
 committed or reported may be heard at any later time, in any order. The coordinator stores nothing, so any request that
 such gossip justifies may reach the leader. There is no clock: a round may time out at any moment.
 
+A staged replica is a child's before the switch. A bound is a log's promise that later events get higher positions in
+the global order. A hello is the first message between two nodes. The rules about erasures keep deleted content from
+being reported as gone while a node's directory "buckets", "next" (children) or "previous" (old parents) has it.
+
 Once a child can elect a leader, it counts as taking writes. That leader must have each committed write of its parent
 once, and the parent must serve no fresh read. From every state, the split must be able to end without a further fault.
 Not modelled: the archive, histories, changes of members, and the renames within a swap, which a start completes."""
@@ -27,7 +31,7 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple, TypeVar
 
-SWITCHED = 999  # SPLIT_STEP_SWITCHED
+SWITCHED = 999  # the last step (SPLIT_STEP_SWITCHED); it is odd, so the parents stay fenced for good
 
 # rule: (the scene that shows it, what is done instead)
 RULES = {
@@ -189,6 +193,7 @@ def is_open(revision: int) -> bool:
 
 
 def is_prefix(one: Copy, other: Copy) -> bool:
+    """Whether `other` continues `one`. Logs of different bootstraps have nothing in common."""
     return one.birth == 0 or (one.birth == other.birth and one.copied <= other.copied)
 
 
@@ -316,6 +321,7 @@ class Model:
             yield f"node {n} swaps to plan {number}", with_node(s, n, self.swapped(node, number))
 
     def swapped(self, node: Node, number: int) -> Node:
+        """Returns the node after its switch to this plan, with a restart that loses what wasn't synced."""
         if node.files != number and self.rule("files_of_plan"):
             node = self.empty._replace(content=node.content - {"next"})
         renamed = {"buckets": "previous", "next": "buckets"}
@@ -352,6 +358,9 @@ class Model:
             yield from self.fetch(s, n, b)
 
     def fetch(self, s: State, n: int, b: int) -> Steps:
+        """The divider on node n copies all that parent b has committed, and closes its log if that ends in a fence.
+
+        Only where crashes can happen is the sync a step of its own."""
         source, old, done = s.nodes[0], s.nodes[n].replicas[b].disk, committed(s.parents[b])
         if self.scene.erases and (source.has_swapped or (self.rule("source_knows") and not is_open(source.revision))):
             return

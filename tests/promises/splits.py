@@ -1,7 +1,10 @@
 """Steps of the random test of the manual's promises (machine.py) that split the store's buckets while it runs.
 
 A step only begins the split, and records it in `store.split`, so the following steps go on beside the copy and the
-switch. Store.finish_split waits for its end and judges it. A *sequel* is what happens right after the start."""
+switch. Store.finish_split waits for its end and judges it. A *sequel* is what happens right after the start.
+
+The judgement is that all nodes have the new count of buckets (shards) and have deleted the old ones. A plan may end as
+cancelled only if `may_cancel_splits` is set, by a cancel or a lost disk, and must do so after a successful cancel."""
 
 import json
 import subprocess
@@ -18,7 +21,11 @@ SEQUELS = ("nothing", "nothing", "nothing", "cancel", "lost disk", "wait")
 
 
 def split(world: World, factor: int, sequel: str, node: Node) -> None:
-    """Multiplies the buckets by `factor`, if the store allows that. `node` loses its disk in the sequel "lost disk"."""
+    """Multiplies the buckets by `factor`, if the store allows that. `node` loses its disk in the sequel "lost disk".
+
+    A bucket needs a partition, and a cluster of two nodes refuses a split. The step first waits until the status shows
+    no problem, and before a lost disk also until each replica is in its place. A refused command is repeated, and fails
+    the test if that lasts too long."""
     store = world.store
     store.finish_split()
     count = min(store.buckets * factor, PARTITIONS)
@@ -42,7 +49,9 @@ def split(world: World, factor: int, sequel: str, node: Node) -> None:
 
 
 def begin(world: World, count: int) -> str | None:
-    """Runs the command, and ends it as soon as it shows the plan. Returns its refusal, or None."""
+    """Runs the command, and ends it as soon as it shows the plan. Returns its refusal, or None.
+
+    The split goes on without the command."""
     store = world.store
     words = [store.node.binary, "-d", store.node.dir, "cluster", "buckets", str(count), "--json"]
     with subprocess.Popen(words, env=store.node.environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE,

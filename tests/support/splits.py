@@ -23,7 +23,8 @@ class Gate:
     """A build in which the staged replica of child 1 waits for the test before it runs.
 
     A script wraps bucketd, and knows that replica by its index and by its socket, which is numbered after the
-    parents'."""
+    parents'. bucketd is the process of one replica, and $REAL its true program. The script gives up when its parent,
+    the node's supervisor, has exited."""
 
     def __init__(self, folder: Path, parents: int) -> None:
         folder.mkdir()
@@ -62,7 +63,9 @@ def wait_until_held(node: Node, children: int) -> None:
 
 
 def wait_until_clean(node: Node) -> None:
-    """Waits until the node has deleted the buckets that aren't in service, and has recorded that."""
+    """Waits until the node has deleted the buckets that aren't in service, and has recorded that.
+
+    `next` holds staged children, and `previous` replaced parents; `swapping` says that they are being renamed."""
     wait_for("no leftovers", lambda: not {"next", "previous", "swapping"} & set(meta_of(node)["split"]))
     assert not Path(node.dir, "next").exists()
     assert not Path(node.dir, "previous").exists()
@@ -70,7 +73,9 @@ def wait_until_clean(node: Node) -> None:
 
 @contextmanager
 def splitting(node: Node, count: int, *args: str) -> Iterator[subprocess.Popen[str]]:
-    """`cluster buckets` runs beside the block, which begins when the gate holds its plan."""
+    """`cluster buckets` runs beside the block, which begins when the gate holds its plan.
+
+    Killing the command at the end doesn't cancel the plan."""
     words = [node.binary, "cluster", "buckets", str(count), "-d", node.dir, *args]
     with subprocess.Popen(
         words, env=node.environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True

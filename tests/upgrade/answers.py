@@ -1,4 +1,4 @@
-"""Captures all that a node has stored as a list of read commands with their replies, for the upgrade tests.
+"""Captures what a node has stored as a list of read commands with their replies, for the upgrade tests.
 
 The list is taken from an older program, and compared with what a newer one replies. A newer one may add fields to a
 map, but never drop or change anything.
@@ -75,7 +75,10 @@ def events_of(client: resp.Client, partitions: int) -> Iterator[Answer]:
 
 def everything(client: resp.Client) -> Iterator[Answer]:
     """Each event with all its fields, by partition, by stream and by id; the streams with their last versions; the
-    groups with their pending and parked events."""
+    groups with their pending and parked events.
+
+    Only the events are read to their end. SCAN is asked for one page of 10,000 keys, XPENDING for a group's first
+    10,000 entries, and XREVRANGE for a stream's last PAGE."""
     streams: dict[tuple[str, str], int] = {}
     for words, reply in events_of(client, int(client.ok("CONFIG", "GET", "partition.count")["partition.count"])):
         yield words, reply

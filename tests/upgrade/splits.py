@@ -2,7 +2,11 @@
 
 `cluster buckets` is refused while a node runs the old release. The upgrade alone keeps the data format, so a node can
 still be downgraded. The split raises the format on all nodes, a restore from the archive has all events, and the old
-release then refuses the data."""
+release then refuses the data.
+
+A Trial runs the cluster and its clients, and `expect` records a failure. `upgrade` restarts one node with a build, also
+an older one. `split` waits until all nodes serve the new buckets (shards). `finish` ends the load, checks the clients'
+history and the errors that they got, and measures the longest pause of appends against its goal."""
 
 import os
 
@@ -15,7 +19,7 @@ from scenarios_split import finish, split
 from support.report import Result
 from trial import Trial
 
-SPLIT_FORMAT = 18
+SPLIT_FORMAT = 18  # the number of the data directory's format that came with splits
 
 
 def steps(trial: Trial, release: Release, build: str) -> None:

@@ -27,8 +27,10 @@
 
 /* A rebuild gives up at this many failures to replay a segment. */
 #define SCAN_TRIES 3u
-/* A large snapshot is due once the log has grown by this multiple of its size, or by this many
- * segments. The first bounds what snapshots add to the writes, and both bound a start's replay. */
+/* Every segment gets a snapshot, unless the timers alone make it large; the groups' bytes don't
+ * count here. Then one is due once the log has grown by this multiple of the timers' size, or by
+ * this many segments. The first bounds what timers add to the writes, and both bound a start's
+ * replay. */
 #define SNAPSHOT_DUE_RATIO    2u
 #define SNAPSHOT_DUE_SEGMENTS 16u
 /* A large snapshot becomes needless with the second one after it. */
@@ -97,9 +99,10 @@ void ledger_release(struct ledger *ledger)
 
 /* --- a start --- */
 
-/* Segments of older versions have no snapshot. If the format says that there are no groups, an
- * empty snapshot is written at once. Otherwise, once the format has risen, the missing file would
- * make a start read all segments. */
+/* Loads the state before `segment`, the newest one. Segments of older versions have no snapshot.
+ * While the data directory's format number is from before consumer groups (!may_have_groups), the
+ * log has none, so an empty snapshot is written at once. Without it, a start would have to read all
+ * segments as soon as the node has raised that number. */
 void ledger_begin(struct ledger *ledger, uint64_t segment, const struct wal_point *before)
 {
     if (segment == 0)
@@ -123,7 +126,8 @@ void ledger_open(struct ledger *ledger, bool damaged)
 {
     if (damaged && ledger->may_have_groups)
         lose(ledger, "the newest segment is damaged");
-    /* Recovery has ended, so the timers stop putting off their changes. */
+    /* During recovery, a table with `defers_from` schedules queues further changes in a backlog,
+     * which is applied later. Recovery has ended, and 0 turns that off. */
     ledger->timers.defers_from = 0;
     ledger_on_commit(ledger, wal_commit_idx(ledger->wal));
     const uint64_t newest = wal_segment(ledger->wal);

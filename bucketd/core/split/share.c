@@ -9,9 +9,13 @@
  * - A PREPARE of a two-phase commit is divided by its keys. Its SETTLED goes where it went.
  * - Raft's entries and a split's steps go to no child.
  *
- * Events keep their positions, which the child itself might not have been allowed to assign. A
- * BOUND of POSITION_OLD_END says so once in each term. An *emptied* event or prepare has lost its
- * content to compaction. */
+ * Events keep their positions in the global order. Each bucket may assign only its own subset of
+ * those, and the parent's is wider than the child's. A BOUND of POSITION_OLD_END, which is below
+ * all stored positions and so promises nothing, says that once in each term (`marked_term`).
+ *
+ * An *emptied* event or prepare has lost its content to compaction. `$deletions` is the stream that
+ * records deletions, and an *erasure* is one that must remove content from the disks.
+ * ERR_CORRUPT means a malformed entry, and ERR_INVALID one that can't be divided. */
 #include "bucketd/core/split/share.h"
 
 #include <inttypes.h>
@@ -308,6 +312,9 @@ static struct span ages_of_positions(struct span ages)
     return ages;
 }
 
+/* Whether the child gets this change. A group belongs to each child that has one of its key's
+ * partitions, and the state of its deliveries to the child with that partition. The lineage, the
+ * store's list of restores, lies in one fixed bucket. A split's own records stay in the parent. */
 static bool takes_change(struct share *share, const struct change *change)
 {
     const struct wal_config *config = share->config;

@@ -39,6 +39,9 @@ void settlements_add(struct transactions *transactions, uint32_t link, const str
                             sizeof(struct settle_request), link, msg);
 }
 
+/* Serves both queues as far as it can. On a full disk it only sets `retry_ns`: transactions_turn,
+ * in the event loop, wakes at that time, clears it, and retries the waiting writes, which leads
+ * here again. */
 enum err settlements_go_on(struct transactions *transactions)
 {
     struct events *events = transactions->events;

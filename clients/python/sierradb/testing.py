@@ -1,6 +1,10 @@
 """Helps an application's tests: runs decisions without a server, and starts a node for one test.
 
-A decision is a function that reads through a view and returns new events. `given` serves its reads from a list."""
+A decision is a function that reads through a view and returns new events. `given` serves its reads from a list.
+
+The library's logic is written as an Operation: a generator that yields effects, which a client's `run` carries out and
+answers. The only effect here is Call, which calls the function with a view. A client connects only when it must send
+something, so `given` causes no network traffic."""
 
 import contextlib
 import os
@@ -65,6 +69,7 @@ class Given:
         return await AsyncClient().run(self._decide(function, arguments))
 
     def _decide(self, function: Callable[..., Any], arguments: tuple[Any, ...]) -> Operation[Decided]:
+        """`commit_of` stores nothing. As in `decide`, it raises if a query's partition key is that of no new event."""
         decision = GivenDecision(self.events)
         return Decided(decision.commit_of(as_list((yield Call(function, decision, arguments)))).events)
 
@@ -79,6 +84,8 @@ class GivenDecision(Decision):
         self._events, self.is_older = events, True
 
     def _read_in_turn(self, source: str | Query, after: int | None) -> Operation[Read]:
+        """Replaces the one method that would read from the server. The Read has only its events: the point up to which
+        it has read, the stream's bounds and the token against erasures serve a real commit or a trimmed stream."""
         yield from ()
         if isinstance(source, Query):
             found = [one for one in self._events if matches(source, one) and one.position > (after or 0)]
@@ -90,7 +97,8 @@ class GivenDecision(Decision):
 def matches(query: Query, event: Event) -> bool:
     """Tells whether the server would match the event with this query.
 
-    A query sees the streams of one partition key, which `key_of` derives from a name. `others` are its alternatives."""
+    A query sees the streams of one partition key, which `key_of` derives from a name. `others` are its alternatives.
+    Its patterns are matched against the `bare_name`, which lacks a leading `{UUID}`, the explicit partition key."""
     name = bare_name(event.stream)
     return (
         key_of(event.stream) == key_of(query.key)

@@ -1,5 +1,6 @@
 """Does throughput grow with the number of nodes? Measures real clusters on one small machine. Fails if a threshold is
-missed. Needs root, 2 idle CPUs and 4 GiB of memory, and takes about 8 minutes.
+missed by more than 5 percent, which allows for noise. With --before it only prints: it checks no threshold and saves
+nothing. Needs root, 2 idle CPUs and 4 GiB of memory, and takes about 8 minutes.
 
 Every node gets the same small computer: a cgroup with 1/20 of a CPU, and clocks that run 20 times slower. By its own
 clock it has one whole CPU, so its timers cost what they would cost there. All rates and latencies are by that clock.

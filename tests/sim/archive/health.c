@@ -42,6 +42,8 @@ void health_damage(struct world *world)
     world->has_frozen |= kind == 7;
 }
 
+/* Returns what the scrub finds when it reads this object. PLANT_NO_TAG is a deliberate mistake: the
+ * authentication tag isn't checked, so corruption goes unnoticed. */
 enum damage health_fetch(const struct world *world, const struct object_name *name)
 {
     for (size_t i = 0; i < stored_count(world); i++) {
@@ -54,7 +56,8 @@ enum damage health_fetch(const struct world *world, const struct object_name *na
     return DAMAGE_MISSING;
 }
 
-/* Returns the position that a restore could reach with the undamaged objects, or 0. */
+/* Returns the position (in the global order) that a restore could reach with the undamaged objects,
+ * or 0: the latest one that an object's name records, with no entry missing before it. */
 static uint64_t restorable_position(const struct world *world)
 {
     struct listing listing = {0};
@@ -96,7 +99,8 @@ static void tell_recovery_point(struct world *world, const struct rec_shipped_bu
 }
 
 /* In a run with damage, the recovery point must be true only after a scrub has begun and ended
- * without further faults. Reports from before a split's switch don't count for it. */
+ * without further faults; a request may take effect up to IN_FLIGHT_MS_MAX after them. Reports of a
+ * bucket that a split is still building (is_staged) don't count. */
 void health_on_report(struct world *world, const struct shipper_report *report)
 {
     if (world->has_fork || world->is_staged)
@@ -116,6 +120,8 @@ void health_on_report(struct world *world, const struct shipper_report *report)
                "a restore doesn't reach the recovery point");
 }
 
+/* Checks the state long after the faults. The recovery point is then updated only every 12
+ * intervals (above), and the limit of 15 adds a margin to that. */
 void health_at_rest(struct world *world)
 {
     if (world->has_fork)

@@ -7,7 +7,8 @@
  *
  * A read yields only the name that the object would have. The name's hash and chains depend on the
  * history, the entries, their sizes and the key, so that the planner can tell objects apart as it
- * does real ones. */
+ * does real ones. A *position* is a transaction's number in the global order, and a *chain* is a
+ * running hash of the log up to an entry. draw(world, n) is a random number below n. */
 #include "tests/sim/archive/world.h"
 
 #define EMPTIED_SIZE 4U
@@ -73,6 +74,11 @@ uint64_t log_chain(const struct world *world, unsigned history, uint64_t idx, ui
     return mix((2 * idx) + (idx > world->histories[history].shared_idx ? history : 0)) ^ key_id;
 }
 
+/* Reads the entries in (step->after, step->last]. If the step has a cut, a position at which a
+ * restore can end, it reads on to the last transaction at or below that, but not beyond the commit
+ * index `second_idx`. An upload ends early at object_bytes. `lacks_parts` says that the object has
+ * an emptied prepare whose settling entry the archive isn't sure to get. PLANT_NO_PARTS is a
+ * deliberate mistake that hides this. */
 struct reading log_read(const struct world *world, const struct node *node, const struct step *step)
 {
     const struct history *history = &world->histories[node->history];

@@ -2,7 +2,9 @@
  *
  * archive-sim [--seed S] [--seeds N] [--trace] [--plant NAME|list]
  *
- * A seed determines the settings and all faults of a run, which has these phases in virtual time:
+ * The archive is the copy of a bucket's (shard's) log in object storage, which the process archived
+ * uploads from the leader. A *cut* is a position at which a restore can end. A seed determines the
+ * settings and all faults of a run, which has these phases in virtual time:
  *
  * 1. Appends, compactions, failovers, stops and storage faults happen at random. In some runs the
  *    bucket begins as the child of a split, and is uploaded without cuts until the switch.
@@ -12,8 +14,9 @@
  * 5. The leader stops during a short outage of the storage, and must still complete the archive.
  *
  * A run in which a copy of the store writes to the same archive (has_fork) is exempt from most of
- * these demands. The first violation fails a run. --plant turns on a known mistake, and succeeds
- * only if one of the first PLANT_SEEDS seeds fails. */
+ * these demands, which the oracle_* and health_* functions check. The first violation fails a run.
+ * --plant turns on a known mistake, and succeeds only if one of the first PLANT_SEEDS seeds
+ * fails. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,6 +31,9 @@
 #define HOUR_MS     3600000
 #define PLANT_SEEDS 2000U
 
+/* Draws one second's appends and faults; draw(world, n) is a random number below n. With
+ * `has_laggards` only leaders compact, and they lead longer. A deposed leader goes on for up to
+ * 20 s. The last node belongs to the copy of the store, whose log is histories[1]. */
 static void disturb(struct world *world)
 {
     struct node *leader = &world->nodes[world->leader];
@@ -116,7 +122,9 @@ static void stop_in_outage(struct world *world)
         world->failure = "a stop doesn't outlast a short outage";
 }
 
-/* Runs one seed. Returns the first violation, or NULL. */
+/* Runs one seed. Returns the first violation, or NULL. With `has_losses` the storage damages
+ * objects. `undo_ms` is how long the archive keeps deleted events, and `keeps_ms` how long the
+ * storage is declared to keep deleted objects. */
 static const char *run_seed(uint64_t seed, enum planted plant, bool traces)
 {
     struct world *world = calloc(1, sizeof *world);

@@ -1,11 +1,21 @@
-/* A node's archived: the real rounds, answered as by a supervisor whose replica leads, has been
- * deposed without knowing it, or follows. */
+/* Runs one node's archived, the process that uploads the log to object storage, in the archive's
+ * simulator. Its real state machine (archived/core/rounds.c) names one request at a time, and this
+ * file replies in place of the node's supervisor. worker.c makes the uploads, and oracle.c judges.
+ *
+ * A *round* finds a *cut*, a position in the global order at which a restore can end. It asks for
+ * the leader's *point* (its term and commit index), the store's position, the point again, and how
+ * far each replica has compacted (its `edition`). During the faults, replies are stale or missing.
+ *
+ * `leads_until_ms` is INT64_MAX for the true leader. A deposed one believes until that time that it
+ * leads, and after it reports no point. History 0 is the store's log, and history 1 that of a copy
+ * of the store. PLANT and PLANTED turn on a deliberate mistake that the oracles must find. */
 #include "tests/sim/archive/world.h"
 
 static void carry_out(struct world *world, struct node *node, enum round_action action);
 static void answer_points(struct world *world, struct node *node);
 static void answer_cluster(struct world *world, struct node *node);
 
+/* Makes the node lead in a new term. If its archived runs, that restarts in half of the cases. */
 void node_lead(struct world *world, struct node *node)
 {
     const uint64_t last = world->histories[node->history].last;
@@ -25,6 +35,8 @@ void node_lead(struct world *world, struct node *node)
     node->rounds_ms = world->now_ms;
 }
 
+/* Begins a graceful stop, which has STOP_MS to upload the rest. With `has_company`, the other nodes
+ * stop too. */
 void node_stop(struct world *world, struct node *node)
 {
     node->stop_until_ms = world->now_ms + STOP_MS;
@@ -43,7 +55,7 @@ static void end_stop(struct world *world, struct node *node)
     node_lead(world, &world->nodes[world->leader]);
 }
 
-/* The plan's listing stays, as the cache does. */
+/* Ends archived. The planner's list of objects stays, and stands for the real one's cache file. */
 void node_exit(struct node *node)
 {
     rounds_release(&node->rounds);
@@ -124,7 +136,9 @@ static void carry_out(struct world *world, struct node *node, enum round_action 
     meddle(world, node);
 }
 
-/* A leader tells what it was sure of a while ago. A deposed one learns nothing further. */
+/* Replies with the point. During the faults, a leader reports what was committed an election
+ * timeout ago (`confirmed_ms`), and at times an index of 0, which means that it can't tell yet. A
+ * deposed leader's index stays as it was. */
 static void answer_points(struct world *world, struct node *node)
 {
     const struct history *history = &world->histories[node->history];
@@ -154,7 +168,8 @@ static void answer_points(struct world *world, struct node *node)
     buf_release(&points);
 }
 
-/* Only a stop looks into notes. */
+/* Packs the *note* that a node's archived gossips: how far it has uploaded, and how its stop goes.
+ * The rounds read notes only during a stop. */
 static void pack_note(const struct world *world, const struct node *node, bool is_own,
                       struct buf *note)
 {
@@ -174,6 +189,8 @@ static void pack_note(const struct world *world, const struct node *node, bool i
     buf_release(&stop);
 }
 
+/* Replies with the cluster's status. The copy of the store is alone, so it stands for all its
+ * replicas. */
 static void answer_cluster(struct world *world, struct node *node)
 {
     struct buf nodes = {0};

@@ -14,7 +14,12 @@
  *
  * The last three functions check progress: one lasting fault holds up no other work, and without
  * faults the archive becomes complete and compact. Several checks are off in runs where the storage
- * loses objects (has_losses), or where a copy of the store writes to it too (has_fork). */
+ * loses objects (has_losses), or where a copy of the store writes to it too (has_fork).
+ *
+ * An object holds the entries in (after, last]. Its `edition` says how far its replica had
+ * compacted, which *empties* erased, trimmed and settled entries. A prepare is the first phase of a
+ * two-phase commit; the entry that settles it stores its events (parts). A chain is a running hash
+ * of the log. */
 #include "tests/sim/archive/world.h"
 
 static void check_parts(struct world *world);
@@ -60,7 +65,8 @@ static void check_history(struct world *world, unsigned number)
     expect(world, latest_cut >= history->latest_cut || world->has_fork, "the cut has gone back");
 }
 
-/* After a loss, shippers delete in favour of objects that are no longer there. */
+/* Runs after each deletion. In a run with losses, a leader may delete an object in favour of one
+ * that is lost, so entries may leave the archive. */
 void oracle_on_change(struct world *world)
 {
     for (unsigned i = 0; i < (world->has_fork ? 2U : 1U) && !world->has_losses; i++)
@@ -162,6 +168,8 @@ void oracle_on_report(struct world *world, const struct rec_shipped_bucket *repo
            "an erasure is confirmed while a removed generation has old versions");
 }
 
+/* The leader takes a listing as proof for the erasures up to erased_idx, so no upload that is still
+ * in flight may have their content. */
 void oracle_on_listed(struct world *world, uint64_t erased_idx)
 {
     for (size_t i = 0; i < BUF_COUNT(struct request, &world->requests); i++) {
@@ -195,6 +203,8 @@ void oracle_on_stop(struct world *world, const struct node *node)
     listing_release(&listing);
 }
 
+/* While only the lasting fault (the obstacle) remains, the archive must lag by at most one interval
+ * and a margin. `current_ms` is the time up to which it has all commits. */
 void oracle_on_calm(struct world *world)
 {
     const struct shipper_report *report = &world->nodes[world->leader].dispatch.buckets[0].report;
@@ -202,7 +212,9 @@ void oracle_on_calm(struct world *world)
            "work that fails or is slow holds up new entries");
 }
 
-/* The obstacle may block work on objects that begin before OBSTACLE_IDX, so those don't count. */
+/* The obstacle may block work on objects that begin before OBSTACLE_IDX, so those don't count.
+ * The limits on duplicates and on the number of objects, here and below, are loose bounds that show
+ * that deletions and merges go on. */
 void oracle_beside_obstacle(struct world *world)
 {
     const struct history *history = &world->histories[0];

@@ -5,7 +5,8 @@
  * refuses to list them (HIDDEN). A deleted object leaves an old version and a delete marker, which
  * expire late and in no order. A listing is cut into pages at random keys, and its times are a
  * little late. The keys lie between those of other buckets, of a removed generation and of another
- * program, which the scan must skip or wait for. */
+ * program. archived's scan must wait for the versions of the removed generation, an earlier folder
+ * of this store that may have the content too, and skip the others. oracle.c makes the checks. */
 #include <stdio.h>
 
 #include "tests/sim/archive/world.h"

@@ -7,7 +7,13 @@
  *
  * An upload or a deletion waits in world->requests until storage_turn applies it and calls the
  * oracles. A request that succeeds takes effect by the time of its reply. One that fails may still
- * take effect, up to LATE_MS_MAX after it was sent. */
+ * take effect, up to LATE_MS_MAX after it was sent.
+ *
+ * The *shipper* is the real state of one bucket's uploads, with the planner in it. The dispatch
+ * brings it *news*, the leader's commit index, or releases it when the node no longer leads. A
+ * node's `edition` says how far it has compacted. The *obstacle* is a lasting fault of one kind of
+ * step. A step fails with ERR_AGAIN if a retry may work, ERR_IO if it is refused, and ERR_READ if
+ * no request was made. PLANTED turns on a deliberate mistake that the oracles must find. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -125,6 +131,8 @@ static void end_task(struct world *world, struct node *node, struct worker *work
     worker->is_busy = false;
 }
 
+/* Tells the planner which entries compaction has changed since the last call, with 20 more on each
+ * side, so the ranges are not exact. */
 static void tell_rewrites(const struct world *world, struct node *node)
 {
     const struct history *history = &world->histories[node->history];

@@ -7,7 +7,12 @@
  * Each simulated netd, the process that routes clients' requests, has a link to it, which delays
  * requests and replies at random. `high` is the highest position that it has used or closed; to
  * close a position is to promise that no further event will lie at or below it. In seeds with
- * transactions it may be "away", and then requests wait. */
+ * transactions it may be "away", and then requests wait.
+ *
+ * The neighbour_holds_* functions model its part in two-phase commits. A *hold* is the lock that a
+ * prepared transaction has on its keys. They see each request first, and take those that
+ * concern such transactions. A *proposal* is the position that netd's clock suggests for
+ * an append; the bucket may only raise it. */
 #include "tests/sim/cluster/cl_neighbour.h"
 
 #include <stdlib.h>
@@ -34,7 +39,8 @@ static uint64_t position_at(const struct cl_neighbour *neighbour, uint64_t seque
 }
 
 /* Returns the last event's position. An empty bucket has reached what it has closed, but at most
- * POSITION_OLD_END, which is just below all stored positions. */
+ * POSITION_OLD_END, which is just below all stored positions. That is what a real bucket reports
+ * when its log has promises but no event. */
 static uint64_t reached(const struct cl_neighbour *neighbour)
 {
     const uint64_t count = event_count(neighbour);
@@ -167,7 +173,9 @@ struct buf *neighbour_outbox(struct neighbour_link *link)
 }
 
 /* A close_req asks for a promise. A follow_req subscribes to the bucket's new events, which then
- * arrive as order_tail messages. */
+ * arrive as order_tail messages. A sequence_req asks for a partition's end. netd's router sends one
+ * to the leader for linearizable reads, and takes whoever doesn't refuse it for the leader. This
+ * model always leads, and leaves the reply's numbers at 0. */
 static void on_request(struct neighbour_link *link, const struct msg *msg)
 {
     struct cl_neighbour *neighbour = link->neighbour;
@@ -182,7 +190,7 @@ static void on_request(struct neighbour_link *link, const struct msg *msg)
                              &(struct msg_close_reply){.req_id = msg->u.close_req.req_id,
                                                        .last = reached(neighbour),
                                                        .empty = event_count(neighbour) == 0});
-    } else if (msg->tag == TAG_sequence_req) { /* a coordinator seeks the leader */
+    } else if (msg->tag == TAG_sequence_req) {
         msg_pack_number_reply(neighbour_outbox(link),
                               &(struct msg_number_reply){.req_id = msg->u.sequence_req.req_id});
     } else if (msg->tag == TAG_follow_req) {

@@ -9,7 +9,12 @@
  * Once the faults have ended, the split must end. Only the operator or a broken disk may cancel a
  * plan. In a *calm* run the operator begins only after the faults, and the clients that probe for
  * progress must get on through the switch. PICK chooses among its values, and chances are per
- * million. */
+ * million.
+ *
+ * A *plan* describes the split, and its revision rises with each change. The new buckets (children)
+ * run as *staged* replicas until the switch. A *round* is one attempt to fence and switch. The
+ * probes are judged while `judged_since_ns` isn't 0. *Leftovers* are the files of replaced buckets
+ * or of cancelled children. */
 #include <stdio.h>
 
 #include "tests/sim/nodes/world.h"
@@ -80,6 +85,7 @@ void splits_on_plan(struct machine *machine, const struct msg_split_plan *plan)
     splits_on_moment(machine);
 }
 
+/* Runs when a node stores a new plan, starts its staged replicas, or has switched. */
 void splits_on_moment(struct machine *machine)
 {
     struct prng *prng = &machine->world->prng;
@@ -87,7 +93,8 @@ void splits_on_moment(struct machine *machine)
         lay_ambush(machine, PICK(prng, 100 * US, 5 * MS, SECOND));
 }
 
-/* A slow child makes a round last, or fail, so that other faults come while the logs are fenced. */
+/* Runs when bucket 0 commits a step, which begins or ends a fence. A slow child makes a round last,
+ * or fail, so that other faults come while the logs are fenced. */
 void splits_on_step(struct machine *machine)
 {
     struct world *world = machine->world;
@@ -163,7 +170,8 @@ static void lay_ambush(struct machine *machine, uint64_t within_ns)
 }
 
 /* Stalls the node's supervisor, breaks its disk, or strikes with one of the run's kinds of faults.
- * The simulator's next healing ends what these faults begin. */
+ * The kinds before FAULT_HUNG_READS are kills, power cuts, partitions, hung or slow disks and cut
+ * links. The simulator's next healing ends what these faults begin. */
 static void ambush(void *ctx, uint64_t node)
 {
     struct world *world = ctx;

@@ -2,9 +2,10 @@
  * for a key, at first FIRST_LIMIT, and the others wait in their order in netd, the process that
  * coordinates them. A transaction takes a slot at each of its keys in turn. The limit grows by one
  * when a transaction ends in less than QUICK_MS while others wait, and shrinks by one when it takes
- * longer. `told` counts the waiters that were admitted. A *pass* is one transaction's admission.
- * All enter at time 0, so the time of admission_leave is also the duration of those that are
- * admitted at once. */
+ * longer, but not below two: one transaction that holds the key, and one that waits at its leader.
+ * `told` counts the waiters that were admitted. A *pass* is one transaction's admission. All enter
+ * at time 0, so the time of admission_leave is also the duration of those that are admitted at
+ * once. */
 #include "netd/transactions/admission.h"
 #include "tests/unit/run.h"
 
@@ -39,6 +40,8 @@ static void teardown(void)
     told = 0;
 }
 
+/* The quick end frees a slot and raises the limit to 5. Three slow ends lower it to 2, each along
+ * with the slots in use. The fourth can't lower it, so its slot goes to a waiter. */
 START_TEST(a_quick_end_lets_two_in_and_a_slow_one_none)
 {
     for (unsigned i = 0; i < PASSES; i++)

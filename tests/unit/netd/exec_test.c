@@ -217,8 +217,8 @@ START_TEST(the_watches_of_all_clients_share_a_bound)
 END_TEST
 
 /* A client that has read the error may go on with other streams. After a failed WATCH, EXEC replies
- * null if it was sent before the client could read the error (`unseen`), or if it writes that
- * stream. */
+ * null in three cases: it was sent before the client could read the error (`unseen`); its MULTI was
+ * sent before that, even though the error is read by the time of EXEC; or it writes that stream. */
 START_TEST(a_watch_that_a_bucket_fails_stops_what_it_was_to_guard)
 {
     static const struct {

@@ -3,7 +3,11 @@
  * it needs.
  *
  * All plans split 2 buckets of the generation OWN into 4 of the generation NEXT. A plan with the
- * number 0 is a *bare* switch without nodes, as a node learns it from a peer's hello. */
+ * number 0 is a *bare* switch without nodes, as a node learns it from a peer's hello.
+ *
+ * A *generation* is the id of a store's set of buckets, which a split or a restore replaces. A
+ * split_store is {generation, buckets, partitions}. `judge` says what a node with a stored plan and
+ * a store does with a plan that it hears of: ignore it, store it, or switch to its children. */
 #include "common/generation.h"
 #include "supervisor/node/split_rules.h"
 #include "tests/unit/run.h"
@@ -14,7 +18,8 @@
 #define MB     UINT64_C(1000000)
 #define NO_DIR GENERATION_NONE
 
-/* Four children with two replicas each: nodes 0 and 1, 1 and 2, 2 and 0, 0 and 1. */
+/* Four children with two replicas each: nodes 0 and 1, 1 and 2, 2 and 0, 0 and 1. Each node's
+ * number takes two bytes. */
 static const uint8_t nodes[] = {0, 0, 1, 0, 1, 0, 2, 0, 2, 0, 0, 0, 0, 0, 1, 0};
 static const struct split_store parents = {OWN, 2, 32};
 static const struct split_store children = {NEXT, 4, 32};
@@ -104,6 +109,8 @@ START_TEST(a_joined_node_without_a_generation_goes_by_its_count)
 }
 END_TEST
 
+/* The list of nodes is cut short; 2 partitions can't fill 4 buckets; a store of 8 buckets has
+ * neither the parents nor the children. */
 START_TEST(a_plan_that_cannot_fit_is_ignored)
 {
     const struct msg_split_plan none = {0};
@@ -129,7 +136,10 @@ START_TEST(a_node_gets_the_children_that_name_it)
 }
 END_TEST
 
-/* Tries every combination: 3 phases, 3 owners of DIR/next, and 6 flags. */
+/* Tries every combination: 3 phases, 3 owners of DIR/next, and 6 flags. DIR/next holds the children
+ * that are being built, and DIR/previous the replaced parents. The chores remove either, record in
+ * meta.json which plan owns DIR/next, or start the children. `is_saved` says that meta.json is on
+ * the disk, and `is_busy` that children run or a removal is under way. */
 START_TEST(no_chore_touches_what_is_needed_or_runs_on_what_is_not_saved)
 {
     const uint64_t nexts[] = {NO_DIR, NEXT, OTHER};
@@ -159,7 +169,8 @@ START_TEST(no_chore_touches_what_is_needed_or_runs_on_what_is_not_saved)
 }
 END_TEST
 
-/* The reserve is a tenth of the disk, and 1 GiB (1,073.7 MB) at most. */
+/* The reserve is a tenth of the disk, and 1 GiB (1,073.7 MB) at most. A split_disk is {free bytes,
+ * size}, and the second argument is what the children need. */
 START_TEST(the_disk_keeps_a_reserve_for_the_parents)
 {
     struct buf why = {0};
