@@ -266,6 +266,7 @@ void machine_replace(struct machine *machine, uint64_t down_ns)
     for (uint32_t i = 0; i < machine->bucket_count; i++)
         replica_retire(&machine->replicas[i]);
     empty_disk(machine);
+    machine->has_lost_disk = true;
 }
 
 void machine_set_disk_full(struct machine *machine, bool is_full)

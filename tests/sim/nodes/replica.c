@@ -52,10 +52,21 @@ static bool is_running(const struct replica *replica)
     return replica->process.bucket != NULL && !replica->process.dead;
 }
 
+/* After the loss of its disk, a replica is no part of any quorum until a leader has added it.
+ * An empty log names every node as a voter, so it proves nothing. */
+static bool has_vote(const struct replica *replica)
+{
+    struct replica_state state;
+    if (!replica->machine->has_lost_disk)
+        return true;
+    bucket_get_replica_state(replica->process.bucket, &state);
+    return state.voter && state.last_idx >= LOG_BEGUN_IDX;
+}
+
 static bool is_healthy(const struct replica *replica)
 {
     const struct node_faults *disk = &replica->process.faults;
-    return is_running(replica) && replica->machine->process != NULL &&
+    return is_running(replica) && replica->machine->process != NULL && has_vote(replica) &&
            !replica->machine->is_disk_full &&
            disk->hangs_until_ns <= world_of(replica)->sched.now_ns &&
            disk->sync_ns_max <= HEALTHY_DISK.sync_ns_max;
@@ -314,9 +325,11 @@ void replica_start(struct replica *replica)
                                   .on_link_lost = on_link_lost,
                                   .on_peer_down = on_peer_down};
     relay_init(&replica->relay, machine->index, &ops, &process->log);
-    if (node_start(process) != ERR_OK)
+    /* A new log can't be created on a full disk. on_end tries again, as the supervisor does. */
+    const enum err err = node_start(process);
+    if (err != ERR_OK && (err != ERR_FULL || !machine->is_disk_full || replica->had_log))
         trace_fail(&machine->world->trace, "%s doesn't start", process->name);
-    else if (machine->process != NULL)
+    else if (err == ERR_OK && machine->process != NULL)
         introduce(replica);
 }
 

@@ -141,7 +141,7 @@ struct machine {
     uint64_t clock_ns, skew_ns; /* of its monotonic clock, and of its time of day */
     uint64_t boots, age_ms, format, generation;
     struct roster roster; /* as in meta.json */
-    bool is_off, is_disk_full;
+    bool is_off, is_disk_full, has_lost_disk;
     bool is_killed; /* while it is off: only its processes are gone, and its kernel answers */
     struct process *process; /* NULL: no netd runs */
     /* Each bucket and each child has an item, also where it isn't placed. */
