@@ -5,11 +5,14 @@
  *    unless the event was inherited from a divided bucket.
  * 3. Positions rise.
  * 4. A position is above every position and *bound* of earlier terms. A bound is an entry by which
- *    a leader records how far it may have promised to store nothing.
+ *    a leader records how far it may have promised to store nothing. Inherited events are exempt:
+ *    a split's copy begins a term at each restart, also between a bound and lower events that one
+ *    leader of the divided bucket wrote.
  *
  * A *position* is an event's place in the order of all buckets' events: a time in nanoseconds,
  * which is divided into *ticks*. A term is Raft's. The bound POSITION_OLD_END marks a term whose
- * events are inherited. `floor` is the highest position or bound when the present term began. */
+ * events are inherited. `floor` is the highest position or bound when the present term began, or
+ * 0 in such a term. */
 #include "supervisor/files/verify_positions.h"
 
 void verify_positions_on_entry(struct verify_positions *positions, uint64_t term, uint64_t bound)
@@ -18,7 +21,10 @@ void verify_positions_on_entry(struct verify_positions *positions, uint64_t term
         positions->floor = positions->high;
         positions->inherited = false;
     }
-    positions->inherited |= bound == POSITION_OLD_END;
+    if (bound == POSITION_OLD_END) {
+        positions->floor = 0;
+        positions->inherited = true;
+    }
     positions->term = term;
     positions->high = max_u64(positions->high, bound);
 }

@@ -31,6 +31,10 @@ static const struct {
     {{{1, 0, FIRST - POSITION_TICK}}, "lane"},
     {{{1, POSITION_OLD_END, 0}, {1, 0, FIRST - 1}, {1, 0, FIRST + WIDTH}}, NULL},
     {{{1, POSITION_OLD_END, 0}, {1, 0, FIRST - 1}, {2, 0, FIRST + WIDTH}}, "lane"},
+    /* A split's copy has restarted after a bound. Only the inherited events may lie below it. */
+    {{{1, LATER, 0}, {2, POSITION_OLD_END, 0}, {2, 0, FIRST}}, NULL},
+    {{{1, LATER, 0}, {2, POSITION_OLD_END, 0}, {3, 0, FIRST}}, "bounds of earlier terms"},
+    {{{1, 0, LATER}, {2, POSITION_OLD_END, 0}, {2, 0, FIRST}}, "the event before"},
     {{{1, LATER, 0}, {1, 0, FIRST - 1}}, "lane"},
     {{{1, 0, FIRST}, {1, 0, 0}}, "no position"},
     {{{1, POSITION_OLD_END, 0}, {1, 0, 0}}, "no position"},
