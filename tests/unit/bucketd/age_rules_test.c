@@ -239,7 +239,10 @@ START_TEST(a_missing_segment_holds_up_no_later_one)
     pass_until(run, 3 + AGE_H);
     /* The first rule has dealt with all segments before the open one. */
     ck_assert_uint_eq(run->bucket->writer.expiry.done_below[0], wal_segment(run->bucket->wal));
-    ck_assert_uint_le(warnings.lines, 1);
+    /* The operator is warned, but the walk isn't repeated in later hours. */
+    const unsigned lines = warnings.lines;
+    pass_until(run, 8 + AGE_H);
+    ck_assert(lines > 0 && warnings.lines == lines);
     bucket_run_free(run);
 }
 END_TEST
