@@ -31,8 +31,10 @@ static bool summarise(struct archive *archive, uint64_t generation, struct summa
     struct generation_facts facts;
     if (!archive_read_facts(archive, generation, &facts))
         return false;
-    if (members_list(archive->storage, generation, &archive->members) != ERR_OK)
-        return archive_fail(archive);
+    if (members_list(archive->storage, generation, &archive->members) != ERR_OK) {
+        (void)archive_fail(archive);
+        return false;
+    }
     struct summary summary = {.bytes = archive_bytes(archive),
                               .facts = facts,
                               .is_whole = archive->bucket_count > 0,

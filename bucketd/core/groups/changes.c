@@ -306,5 +306,5 @@ static uint32_t take_small(struct varint_reader *at, uint64_t most)
 static uint32_t take_word(struct varint_reader *at)
 {
     const uint8_t *bytes = varint_take_bytes(at, sizeof(uint32_t));
-    return bytes != NULL ? load_u32(bytes) : 0;
+    return at->bad ? 0 : load_u32(bytes);
 }
