@@ -160,9 +160,14 @@ groups:
         annotations:
           summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
 
-      # One node's backup is enough for its cluster.
+      # Each bucket needs the backup of one node that holds it. If no bucket reports, any node's backup counts.
       - alert: NoBackup
-        expr: time() - max by (job) (sierradb_last_backup_timestamp_seconds) > 2 * 86400
+        expr: >-
+          time() - (
+            min by (job) (max by (job, bucket) (
+              0 * sierradb_stored_events + on (job, instance) group_left () sierradb_last_backup_timestamp_seconds))
+            or max by (job) (sierradb_last_backup_timestamp_seconds)
+          ) > 2 * 86400
         for: 1h
         labels: {severity: warning}
         annotations:

@@ -367,6 +367,41 @@ tests:
           - exp_labels: {severity: warning, job: orders}
             exp_annotations: {summary: "the last backup of orders is older than two days, or there is none"}
 
+  # Only the nodes a, c and d make backups. In `orders`, bucket 1 is on none of them.
+  - name: the nodes of two clusters hold different buckets
+    interval: 1m
+    input_series:
+      - series: 'sierradb_last_backup_timestamp_seconds{job="orders", instance="a"}'
+        values: '-80000x70'
+      - series: 'sierradb_stored_events{job="orders", instance="a", bucket="0"}'
+        values: '5x70'
+      - series: 'sierradb_last_backup_timestamp_seconds{job="orders", instance="b"}'
+        values: '-180000x70'
+      - series: 'sierradb_stored_events{job="orders", instance="b", bucket="0"}'
+        values: '5x70'
+      - series: 'sierradb_stored_events{job="orders", instance="b", bucket="1"}'
+        values: '5x70'
+      - series: 'sierradb_last_backup_timestamp_seconds{job="users", instance="c"}'
+        values: '-80000x70'
+      - series: 'sierradb_stored_events{job="users", instance="c", bucket="0"}'
+        values: '5x70'
+      - series: 'sierradb_last_backup_timestamp_seconds{job="users", instance="d"}'
+        values: '-80000x70'
+      - series: 'sierradb_stored_events{job="users", instance="d", bucket="1"}'
+        values: '5x70'
+      - series: 'sierradb_last_backup_timestamp_seconds{job="users", instance="e"}'
+        values: '-180000x70'
+      - series: 'sierradb_stored_events{job="users", instance="e", bucket="0"}'
+        values: '5x70'
+      - series: 'sierradb_stored_events{job="users", instance="e", bucket="1"}'
+        values: '5x70'
+    alert_rule_test:
+      - eval_time: 60m
+        alertname: NoBackup
+        exp_alerts:
+          - exp_labels: {severity: warning, job: orders}
+            exp_annotations: {summary: "the last backup of orders is older than two days, or there is none"}
+
   - name: one archive is away, one has a short outage, and one has another store's objects
     interval: 1m
     input_series:
