@@ -120,9 +120,15 @@ int fdatasync(int fd)
     return NEXT(fdatasync)(fd);
 }
 
-/* A bucket uses this call for writes that sync. It is delayed, but neither counted nor refused. */
+/* A bucket uses this call for writes that sync. */
 ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off64_t offset, int flags)
 {
+    off64_t end = offset;
+
+    for (int i = 0; i < count; i++)
+        end += (off64_t)parts[i].iov_len;
+    if (is_refused(fd, end))
+        return -1;
     delay_sync();
     return NEXT(pwritev64v2)(fd, parts, count, offset, flags);
 }
