@@ -150,15 +150,20 @@ START_TEST(the_deletion_log_does_not_hold_compaction_back)
 END_TEST
 
 /* A quarter of the events are trimmed, and they are more than a sample holds. They have three
- * quarters of the bytes, or a tenth. */
+ * quarters of the bytes, or a tenth. In the last two cases, they lie in the log's second segment.
+ */
 START_TEST(trimmed_events_are_weighed)
 {
-    const bool are_large = _i == 0;
+    const bool are_large = _i % 2 == 0;
     struct bucket_run *run = bucket_run_new();
     run->config.may_have_deletions = true;
     run->config.erase_within_ns = WITHIN_NS;
     run->config.segment_bytes = 2U << 20;
     bucket_run_open(run);
+    while (_i >= 2 && bucket_run_segments(run) < 2) {
+        bucket_run_send(run, 0, "other", 600);
+        bucket_run_settle(run);
+    }
     for (unsigned i = 0; i < 4 * 300; i++)
         bucket_run_send(run, 0, i % 4 == 0 ? "a" : "b", (i % 4 == 0) == are_large ? 600 : 10);
     bucket_run_settle(run);
@@ -424,7 +429,7 @@ int main(void)
     tcase_add_test(tcase, a_stream_keeps_its_first_version);
     tcase_add_test(tcase, no_file_is_written_anew_twice);
     tcase_add_test(tcase, the_deletion_log_does_not_hold_compaction_back);
-    tcase_add_loop_test(tcase, trimmed_events_are_weighed, 0, 2);
+    tcase_add_loop_test(tcase, trimmed_events_are_weighed, 0, 4);
     tcase_add_test(tcase, a_round_plans_only_the_segments_with_new_deletions);
     tcase_add_loop_test(tcase, a_round_finds_the_trims_that_nobody_remembers, 0, 4);
     tcase_add_loop_test(tcase, an_erasure_takes_trimmed_events_with_tags_along, 0, 3);
