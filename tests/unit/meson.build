@@ -136,6 +136,8 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['raft_election', ['bucketd/raft_election_test.c', 'bucketd/scripted_raft.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['raft_transfer', ['bucketd/raft_transfer_test.c', 'bucketd/scripted_raft.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, proto_lib, common_lib]],
   ['raft_follower', ['bucketd/raft_follower_test.c', 'bucketd/scripted_raft.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['raft_leader', ['bucketd/raft_leader_test.c', 'bucketd/scripted_raft.c', 'bucketd/mem_disk.c'],
