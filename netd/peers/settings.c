@@ -56,12 +56,20 @@ bool peer_settings_agree(const struct peer_settings *a, const struct peer_settin
     return fit(a, b) && are_of_one_store(a, b);
 }
 
-/* A store that was split before its restore has more buckets than its old settings say. One that
- * names its parents wasn't restored since, and netd/cluster/split.c deals with it. */
+/* Whether `split` is the store of `other` after one or more splits, as far as a hello shows. A
+ * later restore of the old buckets has the same id too, but a higher generation. */
+static bool was_split(const struct peer_settings *split, const struct peer_settings *other)
+{
+    return split->parent_generation != 0 && uuid_equal(&split->log_id, &other->log_id) &&
+           split->bucket_count > other->bucket_count && split->generation > other->generation;
+}
+
+/* A restored store has more buckets than its old settings say if it was split, before the restore
+ * or after it. A node that has the store's id follows a split by netd/cluster/split.c instead. */
 bool peer_settings_are_restored(const struct peer_settings *own, const struct peer_settings *theirs)
 {
     struct peer_settings raised = *own;
-    if (theirs->format >= DATA_FORMAT_SPLIT && theirs->parent_generation == 0 &&
+    if (theirs->format >= DATA_FORMAT_SPLIT && !was_split(theirs, own) &&
         own->format < DATA_FORMAT_SPLIT && peer_settings_have_generation(own))
         raised.bucket_count = max_u64(own->bucket_count, theirs->bucket_count);
     return own->generation == GENERATION_INITIAL && theirs->generation != GENERATION_INITIAL &&
@@ -91,6 +99,13 @@ void peer_settings_explain(const struct peer_settings *own, const struct peer_se
             to,
             "this node has %lu buckets and node %u has %lu: the one with fewer is about to switch",
             own->bucket_count, node, theirs->bucket_count);
+        return;
+    }
+    if (own->has_data && theirs->has_data && (was_split(own, theirs) || was_split(theirs, own))) {
+        buf_printf(to,
+                   "this node has %lu buckets and node %u has %lu: the one with fewer has missed "
+                   "more than the last split. Give it an empty data directory",
+                   own->bucket_count, node, theirs->bucket_count);
         return;
     }
     if (fit(own, theirs) && !are_of_one_store(own, theirs)) {

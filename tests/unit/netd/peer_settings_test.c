@@ -7,6 +7,7 @@
 #include "netd/peers/settings.h"
 
 #include "common/assert.h"
+#include "common/data_format.h"
 #include "tests/unit/run.h"
 
 static const struct peer_settings usual = {.node_count = 3,
@@ -88,11 +89,62 @@ START_TEST(a_restored_store_is_another_one)
 }
 END_TEST
 
+/* Returns a store of 16 buckets in the generation 9, whose last split began in the generation 8. */
+static struct peer_settings split_store(void)
+{
+    struct peer_settings split = usual;
+    split.bucket_count = 16;
+    split.knows = split.format = DATA_FORMAT_SPLIT;
+    split.log_id = (struct uuid){{1}};
+    split.generation = 9;
+    split.parent_generation = 8 + 1;
+    return split;
+}
+
+/* A restored store keeps the id of its source, so a new node may have another. A node with the same
+ * id follows the split as such. */
+START_TEST(a_new_node_fits_a_store_that_was_restored_and_then_split)
+{
+    const struct peer_settings split = split_store();
+    struct peer_settings new = usual;
+    new.knows = split.knows;
+    new.log_id = (struct uuid){{2}};
+    ck_assert(peer_settings_are_restored(&new, &split));
+    new.log_id = split.log_id;
+    ck_assert(!peer_settings_are_restored(&new, &split));
+}
+END_TEST
+
+START_TEST(a_node_that_has_missed_two_splits_needs_an_empty_directory)
+{
+    const struct peer_settings split = split_store();
+    struct peer_settings late = usual;
+    late.knows = split.knows;
+    late.log_id = split.log_id;
+    check_explained(&late, &split,
+                    "this node has 4 buckets and node 1 has 16: the one with fewer has missed more "
+                    "than the last split. Give it an empty data directory");
+    check_explained(&split, &late,
+                    "this node has 16 buckets and node 1 has 4: the one with fewer has missed more "
+                    "than the last split. Give it an empty data directory");
+    late.generation = 8;
+    check_explained(&late, &split,
+                    "this node has 4 buckets and node 1 has 16: the one with fewer is about to "
+                    "switch");
+    late.generation = 10; /* The old buckets were restored after the split. */
+    check_explained(&late, &split,
+                    "this node and node 1 refuse each other: bucket.count is 4 here and 16 there; "
+                    "all nodes of a cluster need the same");
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("peer_settings");
     tcase_add_test(tcase, numbers_that_differ_are_named);
     tcase_add_test(tcase, an_old_program_is_told_what_to_do);
     tcase_add_test(tcase, a_restored_store_is_another_one);
+    tcase_add_test(tcase, a_new_node_fits_a_store_that_was_restored_and_then_split);
+    tcase_add_test(tcase, a_node_that_has_missed_two_splits_needs_an_empty_directory);
     return run_case(tcase);
 }

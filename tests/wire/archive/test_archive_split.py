@@ -285,6 +285,24 @@ def test_an_empty_replacement_joins_the_new_buckets(make, gate):
     check_serves(nodes, stored)
 
 
+def test_an_empty_replacement_joins_a_store_that_was_restored_under_another_name(make, gate):
+    """The restored store keeps the id of its source, whereas a new node derives one from cluster.name."""
+    nodes = make(3)
+    stored = fill(nodes[0])
+    wait_archived(nodes[0])
+    lose(nodes)
+    for node in nodes:
+        node.config["cluster.name"] = "another"
+    bring_back(nodes)
+    gate.open()
+    cli(nodes[0], "cluster", "buckets", 4)
+    wait_whole(nodes, 4)
+    lose(nodes[2:])
+    nodes[2].start(wait=False)
+    wait_whole(nodes, 4)
+    check_serves(nodes, stored)
+
+
 def test_until_works_on_both_sides_of_two_switches(make, start, gate, url):
     (node,) = make()
     gate.open()
