@@ -27,9 +27,10 @@ static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *wh
 static void check_nodes(const struct cluster_view *view, struct buf *why);
 static void check_archives(const struct cluster *cluster, const struct cluster_view *view,
                            struct buf *why);
-static void check_disks(struct cluster *cluster, const struct cluster_view *view, uint32_t children,
-                        struct buf *why);
+static void check_replicas(struct cluster *cluster, const struct cluster_view *view,
+                           uint32_t children, struct buf *why);
 static void submit_plan(struct cluster *cluster, uint32_t children);
+static uint64_t next_number(const struct split *split);
 static struct placement *place(const struct cluster *cluster, uint32_t children);
 static uint64_t estimate_child(struct cluster *cluster, uint32_t children);
 static uint64_t largest_log(struct cluster *cluster);
@@ -95,7 +96,7 @@ static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *wh
     if (why->len == 0)
         check_archives(cluster, &view, why);
     if (why->len == 0)
-        check_disks(cluster, &view, (uint32_t)children, why);
+        check_replicas(cluster, &view, (uint32_t)children, why);
     view_release(&view);
     const uint64_t now_ms = netd_env_ms(cluster->config.env);
     /* The list begins before the format rises. Otherwise it would have even placement at once, and
@@ -144,10 +145,11 @@ static void check_archives(const struct cluster *cluster, const struct cluster_v
     }
 }
 
-/* The free space of other nodes is that of their last heartbeat. Each supervisor checks its disk
- * again when it gets the plan, and while it copies. */
-static void check_disks(struct cluster *cluster, const struct cluster_view *view, uint32_t children,
-                        struct buf *why)
+/* Checks that each node can build its replicas of the children. A removed node gets some where too
+ * few others remain. The free space of other nodes is that of their last heartbeat. Each supervisor
+ * checks its disk again when it gets the plan, and while it copies. */
+static void check_replicas(struct cluster *cluster, const struct cluster_view *view,
+                           uint32_t children, struct buf *why)
 {
     const uint64_t child_bytes = estimate_child(cluster, children);
     struct placement *wanted = place(cluster, children);
@@ -158,7 +160,12 @@ static void check_disks(struct cluster *cluster, const struct cluster_view *view
         uint64_t needed_bytes = 0;
         for (uint32_t child = 0; child < children; child++)
             needed_bytes += placement_has(&wanted[child], node) ? child_bytes : 0;
-        if (needed_bytes > 0 && !split_check_disk(disk, needed_bytes, &lack))
+        if (needed_bytes > 0 && !view->nodes[node].alive)
+            buf_printf(why,
+                       "node %u is gone, and no other node can take its replicas: add one first "
+                       "(`sierradb cluster add`)",
+                       node);
+        else if (needed_bytes > 0 && !split_check_disk(disk, needed_bytes, &lack))
             buf_printf(why, "node %u: %.*s", node, (int)lack.len, (const char *)lack.ptr);
     }
     buf_release(&lack);
@@ -180,7 +187,7 @@ static void submit_plan(struct cluster *cluster, uint32_t children)
         ASSERT(wanted[child].count == wanted[0].count);
         split_add_nodes(&nodes, &wanted[child]);
     }
-    const struct msg_split_plan plan = {.number = cluster->split.newest.plan.number + 1,
+    const struct msg_split_plan plan = {.number = next_number(&cluster->split),
                                         .generation = generation,
                                         .next_generation = generation_new(time_s, random),
                                         .parents = cluster->bucket_count,
@@ -191,6 +198,16 @@ static void submit_plan(struct cluster *cluster, uint32_t children)
     rounds_submit(&cluster->split.command, SPLIT_PLAN, &plan, COMMIT_MS);
     buf_release(&nodes);
     free(wanted);
+}
+
+/* Nodes ignore a plan whose number isn't above that of the last one. A node that has just joined
+ * may know that one only from the revision, twice the number, in the other nodes' gossip. */
+static uint64_t next_number(const struct split *split)
+{
+    uint64_t last = split->newest.plan.number;
+    for (uint32_t node = 0; split->words != NULL && node < NODE_COUNT_MAX; node++)
+        last = max_u64(last, split->words[node].said.revision / 2);
+    return last + 1;
 }
 
 /* Returns the nodes of each child, in an array that the caller frees. The switch turns on even
