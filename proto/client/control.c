@@ -55,6 +55,20 @@ enum err control_client_dial(const struct config *config, unsigned answer_ms_max
     return ERR_OK;
 }
 
+bool control_client_redial(struct control_client *client)
+{
+    struct stream *again;
+    const char *why;
+    if (stream_dial(client->path, &again, &why) != ERR_OK)
+        return false;
+    stream_close(client->stream);
+    client->stream = again;
+    client->reader = (struct pair_reader){0};
+    client->in.len = client->in_used = 0;
+    send_all(client, pair_greeting());
+    return true;
+}
+
 void control_client_close(struct control_client *client)
 {
     stream_close(client->stream);
@@ -151,21 +165,14 @@ bool control_client_wait_end(struct control_client *client, uint64_t timeout_ms,
 {
     uint64_t until_ms = now_ms() + timeout_ms;
     while (now_ms() < until_ms) {
-        struct stream *again;
         struct span message;
         struct msg msg;
-        const char *why;
         while (receive(client, until_ms, &message)) {
             if (msg_unpack(&message, &msg) == ERR_OK && msg.tag == TAG_archive_incomplete)
                 buf_append_span(warning, msg.u.archive_incomplete.text);
         }
-        if (stream_dial(client->path, &again, &why) != ERR_OK)
+        if (!control_client_redial(client))
             return true;
-        stream_close(client->stream);
-        client->stream = again;
-        client->reader = (struct pair_reader){0};
-        client->in.len = client->in_used = 0;
-        send_all(client, pair_greeting());
     }
     return false;
 }

@@ -39,7 +39,7 @@ enum outcome { OUTCOME_OPEN, OUTCOME_SERVING, OUTCOME_CANCELLED };
 
 struct watch {
     struct config config;
-    struct control_client *client; /* NULL: the connection is lost */
+    struct control_client *client;
     bool is_json;
     unsigned columns;         /* of the terminal; 0: the output is no terminal */
     json_int_t from, to;      /* the bucket counts */
@@ -80,8 +80,7 @@ int buckets_run(const struct options *options, buckets_remove_fn *remove_generat
     const bool is_done = options_get(options, "cancel") != NULL
                              ? cancel(&watch, options, remove_generation)
                              : begin(&watch, count) && follow(&watch);
-    if (watch.client != NULL)
-        control_client_close(watch.client);
+    control_client_close(watch.client);
     config_release(&watch.config);
     return is_done ? EXIT_SUCCESS : EXIT_FAILURE;
 }
@@ -189,22 +188,14 @@ static bool follow(struct watch *watch)
 static json_t *poll_status(struct watch *watch)
 {
     for (unsigned silent = 0; silent < SILENT_POLLS_MAX; silent++) {
-        struct buf error = {0};
         struct span refusal;
         struct msg answer;
         if (watch->polls++ > 0)
             usleep(POLL_US);
-        const bool is_connected =
-            watch->client != NULL || control_client_dial(&watch->config, CONTROL_ANSWER_MS_MAX,
-                                                         &watch->client, &error) == ERR_OK;
-        buf_release(&error);
-        if (!is_connected)
-            continue;
         if (control_client_try(watch->client, &(struct msg){.tag = TAG_cluster_req}, &answer,
                                &refusal))
             return cluster_json(&answer.u.cluster_reply);
-        control_client_close(watch->client);
-        watch->client = NULL;
+        (void)control_client_redial(watch->client);
     }
     return NULL;
 }

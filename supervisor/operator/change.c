@@ -23,7 +23,7 @@
 
 #define POLL_US        200000U
 #define PROGRESS_POLLS 25U
-/* The wait fails after this many polls without a reply. A restarted netd is back sooner. */
+/* The wait fails after this many polls without a reply. A restart or reload takes less. */
 #define SILENT_POLLS_MAX 50U
 #define HOST_LEN         256U
 #define PEER_LEN         (HOST_LEN + ADDRESS_TEXT_LEN)
@@ -219,8 +219,10 @@ static bool wait_until_empty(struct control_client *client, uint64_t node, bool 
         struct msg answer;
         struct span why;
         if (!control_client_try(client, &(struct msg){.tag = TAG_cluster_req}, &answer, &why)) {
-            if (++silent < SILENT_POLLS_MAX)
+            if (++silent < SILENT_POLLS_MAX) {
+                (void)control_client_redial(client);
                 continue;
+            }
             fprintf(stderr, "sierradb: %.*s. The move continues: see `sierradb cluster status`\n",
                     (int)why.len, (const char *)why.ptr);
             return false;

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "common/cli/terminal.h"
+#include "common/clock.h"
 #include "common/histogram.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/control_client.h"
@@ -23,6 +24,8 @@
 #define END_FRAME "\033[J"
 /* Uptime and the age of statistics are read from the clock one after the other. */
 #define SAME_ANSWER_MS 50
+/* A node that reloads closes the connection, and is back sooner than this. */
+#define SILENT_MS_MAX 10000U
 
 /* Takes one row of the terminal off a text of whole lines: a longer line goes on in the next. */
 static struct span take_row(struct span *text, size_t columns)
@@ -169,12 +172,22 @@ static void compare(json_t *status, json_t **before)
     *before = json_incref(status);
 }
 
-static bool show(const struct options *options, struct control_client *client, json_t **before)
+/* False: the node hasn't answered for SILENT_MS_MAX since *shown_ms, as stderr says. */
+static bool show(const struct options *options, struct control_client *client, json_t **before,
+                 uint64_t *shown_ms)
 {
     struct msg answer;
+    struct span why;
     struct buf table = {0};
-    if (!control_client_ask(client, &(struct msg){.tag = TAG_status_req}, &answer))
-        return false;
+    if (!control_client_try(client, &(struct msg){.tag = TAG_status_req}, &answer, &why)) {
+        if (clock_monotonic_ms() - *shown_ms >= SILENT_MS_MAX) {
+            fprintf(stderr, "sierradb: %.*s\n", (int)why.len, (const char *)why.ptr);
+            return false;
+        }
+        (void)control_client_redial(client);
+        return true;
+    }
+    *shown_ms = clock_monotonic_ms();
     json_t *status = status_json(&answer.u.status_reply);
     parked_notes_set_own(status, &answer.u.status_reply);
     compare(status, before);
@@ -208,7 +221,8 @@ int top_run(const struct options *options)
     bool draws = isatty(STDOUT_FILENO) && options_get(options, "json") == NULL, ended = false;
     if (draws)
         printf(CLEAR);
-    while (!ended && show(options, client, &before)) {
+    uint64_t shown_ms = clock_monotonic_ms();
+    while (!ended && show(options, client, &before, &shown_ms)) {
         if (draws)
             ended = wait_for_q(&ends);
         else
