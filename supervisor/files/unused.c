@@ -20,6 +20,7 @@
 #include "supervisor/files/tree.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
+#include "supervisor/node/swap.h"
 
 /* Sets the bool at ctx if the record shows that the log was used. */
 typedef void on_record_fn(void *ctx, uint64_t offset, const struct wal_record *record);
@@ -155,7 +156,7 @@ static enum err clear(struct meta *meta, struct buf *error)
     const bool is_tidy = /* A split may have left these, and only this meta.json knows of them. */
         (meta->split.next_generation == GENERATION_NONE ||
          tree_remove(layout_path(meta->dir, SPLIT_DIR_NEXT).text)) &&
-        (!meta->split.has_previous || tree_remove(layout_path(meta->dir, SPLIT_DIR_PREVIOUS).text));
+        (!meta->split.has_previous || swap_remove_parents(meta->dir, error) == ERR_OK);
     if (!is_tidy || !tree_remove(buckets) || !tree_sync(meta->dir) || unlink(file) != 0) {
         buf_printf(error, "%s is of a node without data, but can't be cleared: empty it\n",
                    meta->dir);

@@ -20,6 +20,7 @@
 #include "proto/names.h"
 #include "supervisor/node/allowance.h"
 #include "supervisor/node/internal.h"
+#include "supervisor/node/swap.h"
 
 /* The interval at which the staged replicas, their disk and a running removal are checked. */
 #define LOOK_MS 100U
@@ -330,6 +331,10 @@ static void begin_removal(struct node *node, const char *name)
 static void *remove_in_thread(void *ctx)
 {
     struct split_removal *removal = ctx;
+    if (strcmp(removal->name, SPLIT_DIR_PREVIOUS) == 0) {
+        removal->result = swap_remove_parents(removal->dir, &removal->error);
+        return NULL;
+    }
     removal->result =
         datadir_remove(layout_path(removal->dir, removal->name).text, &removal->error);
     if (removal->result == ERR_OK)

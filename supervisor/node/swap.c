@@ -20,8 +20,10 @@
  * before that, the next start finds no step left to take. */
 #include "supervisor/node/swap.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -29,6 +31,7 @@
 #include "common/datadir_write.h"
 #include "common/generation.h"
 #include "common/layout.h"
+#include "supervisor/node/datadir.h"
 
 struct swap_paths {
     struct layout_path buckets, previous, retired, next, children;
@@ -40,6 +43,7 @@ static enum err find_step(const struct meta *meta, const struct swap_paths *path
                           enum swap_step *ret_step, struct buf *error);
 static enum err find(const char *path, bool *ret_exists, struct buf *error);
 static enum err take_step(enum swap_step step, const struct swap_paths *paths, struct buf *error);
+static enum err remove_retired(const char *previous, struct buf *error);
 static enum err make_dir(const char *path, struct buf *error);
 static enum err move(const char *from, const char *to, struct buf *error);
 
@@ -76,6 +80,17 @@ enum err swap_check_complete(const struct meta *meta, struct buf *error)
                " buckets: start the node, which completes it, and try again\n",
                meta->dir, meta->bucket_count);
     return ERR_AGAIN;
+}
+
+/* A node that has missed the plan has never checked that the name `previous` was free. */
+enum err swap_remove_parents(const char *dir, struct buf *error)
+{
+    const struct layout_path previous = layout_path(dir, SPLIT_DIR_PREVIOUS);
+    const enum err err = remove_retired(previous.text, error);
+    if (err != ERR_OK)
+        return err;
+    const bool is_gone = rmdir(previous.text) == 0 || errno == ENOENT;
+    return datadir_sync_dir(is_gone ? dir : previous.text, error);
 }
 
 /* Returns the bucket count that meta.json has now, or 0 if it can't be read. A backup or a check of
@@ -156,6 +171,27 @@ static enum err take_step(enum swap_step step, const struct swap_paths *paths, s
         break;
     }
     return ERR_OK;
+}
+
+/* Removes the entries that are named after the generation of a switch. */
+static enum err remove_retired(const char *previous, struct buf *error)
+{
+    struct dirent **entries = NULL;
+    const int count = scandir(previous, &entries, NULL, NULL);
+    if (count < 0 && errno != ENOENT) {
+        buf_printf(error, "%s: %s\n", previous, strerror(errno));
+        return ERR_IO;
+    }
+    enum err err = ERR_OK;
+    for (int i = 0; i < count; i++) {
+        uint64_t generation = GENERATION_INITIAL;
+        if (err == ERR_OK && generation_parse(entries[i]->d_name, &generation) &&
+            generation != GENERATION_INITIAL)
+            err = datadir_remove(layout_path(previous, entries[i]->d_name).text, error);
+        free(entries[i]);
+    }
+    free((void *)entries);
+    return err;
 }
 
 static enum err make_dir(const char *path, struct buf *error)

@@ -11,6 +11,8 @@ enum err swap_complete(struct meta *meta, struct buf *error) MUST_CHECK;
 /* For a command that reads the logs. ERR_AGAIN: DIR/buckets isn't yet the store that meta.json
  * describes, and *error says what to do. */
 enum err swap_check_complete(const struct meta *meta, struct buf *error) MUST_CHECK;
+/* Durably removes the retired parents, and DIR/previous unless somebody else has files there. */
+enum err swap_remove_parents(const char *dir, struct buf *error) MUST_CHECK;
 /* The bucket count in meta.json as it is now; 0: the file can't be read. If that has risen while a
  * command was reading the logs, the command may have read a mixture of parents and children. */
 uint32_t swap_read_count(const char *dir);

@@ -363,6 +363,26 @@ START_TEST(buckets_that_began_after_the_swap_are_not_retired)
 }
 END_TEST
 
+/* The second pass finds the parents gone, as a node does that has crashed before it could record
+ * their removal. */
+START_TEST(only_retired_parents_are_removed)
+{
+    const bool has_foreign = _i == 1;
+    const struct layout_path previous = layout_path(root, SPLIT_DIR_PREVIOUS);
+    const struct layout_path retired = layout_path(previous.text, generation_name(NEXT).text);
+    const struct layout_path foreign = layout_path(previous.text, "buckets");
+    ck_assert_int_eq(datadir_make(layout_path(retired.text, "00000").text, &error), ERR_OK);
+    if (has_foreign)
+        ck_assert_int_eq(datadir_make(foreign.text, &error), ERR_OK);
+    for (unsigned pass = 0; pass < 2; pass++) {
+        ck_assert_int_eq(swap_remove_parents(root, &error), ERR_OK);
+        ck_assert_int_ne(access(retired.text, F_OK), 0);
+        ck_assert((access(previous.text, F_OK) == 0) == has_foreign);
+        ck_assert((access(foreign.text, F_OK) == 0) == has_foreign);
+    }
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("swap");
@@ -379,5 +399,6 @@ int main(void)
     tcase_add_test(tcase, a_single_node_expects_every_child);
     tcase_add_loop_test(tcase, a_start_completes_the_swap_after_any_crash, 0, 2 * STAGED_KINDS);
     tcase_add_test(tcase, buckets_that_began_after_the_swap_are_not_retired);
+    tcase_add_loop_test(tcase, only_retired_parents_are_removed, 0, 2);
     return run_case(tcase);
 }
