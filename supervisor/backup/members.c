@@ -13,7 +13,8 @@
  *
  * 1. Each member beyond network.peers answers that it is empty, or is silent and named in --lost. A
  *    removed member may be silent, unless it still has a vote.
- * 2. Nobody with another secret answers at a member's address.
+ * 2. Nobody with another secret answers at a member's address. Removed members without a vote, and
+ *    those of earlier generations, are *former* ones: their addresses may have other uses by now.
  * 3. The node's own archive hasn't changed for three intervals, nor during the download.
  *
  * Any other restore makes a copy, such as a staging system, whose source may go on running.
@@ -58,6 +59,7 @@ struct check {
     const struct member *node;
     struct config *config;
     struct buf addresses;           /* node_entry records: whom to dial */
+    struct buf present;             /* those of the records that aren't of former members */
     struct roster list;             /* the list that the restored node may take */
     uint64_t node_count;            /* the node.count of that list's bootstrap */
     bool is_needed[NODE_COUNT_MAX]; /* the nodes to which rule 1 applies */
@@ -72,6 +74,7 @@ static bool survey(const struct check *check, const char *url, uint64_t generati
                    struct buf *surveys);
 static void take_surveys(struct check *check, struct span surveys);
 static void take_list(struct check *check, const struct roster *list, uint64_t node_count);
+static void add_address(struct buf *records, uint32_t node, const struct roster_entry *entry);
 static bool check_members(struct check *check);
 static bool call_roll(struct check *check);
 static bool judge_answers(struct check *check);
@@ -99,6 +102,7 @@ bool members_check(struct source_members *members, const struct member *node, st
                          (!has_surveys || check_quiet(&check, &surveys, generation));
     buf_release(&surveys);
     buf_release(&check.addresses);
+    buf_release(&check.present);
     buf_release(&check.presences);
     buf_release(&check.hindrance);
     roster_release(&check.list);
@@ -161,19 +165,27 @@ static bool find_members(struct check *check, const struct source *sources, size
     return true;
 }
 
+/* The first survey is of the generation that has the requested one's members. */
 static void take_surveys(struct check *check, struct span surveys)
 {
     struct rec_archive_survey one;
     struct rec_archive_members members;
+    uint64_t first = GENERATION_NONE;
     while (rec_next_archive_survey(&surveys, &one) == ERR_OK) {
         struct roster list = {0};
+        first = first == GENERATION_NONE ? one.generation : first;
         if (one.problem.len > 0 && !check->members->has_fingerprint)
             fprintf(stderr, "sierradb: warning: %.*s\n", (int)one.problem.len,
                     (const char *)one.problem.ptr);
         if (rec_next_archive_members(&one.members, &members) != ERR_OK)
             continue;
         roster_take_records(&list, members.nodes);
-        take_list(check, &list, members.node_count);
+        if (one.generation >= first) {
+            take_list(check, &list, members.node_count);
+        } else {
+            for (uint32_t node = 0; node < list.count; node++)
+                add_address(&check->addresses, node, &list.entries[node]);
+        }
         roster_release(&list);
     }
 }
@@ -189,11 +201,17 @@ static void take_list(struct check *check, const struct roster *list, uint64_t n
     for (uint32_t node = 0; node < list->count; node++) {
         const struct roster_entry *entry = &list->entries[node];
         check->is_needed[node] |= entry->listed && !entry->removed;
-        if (entry->listed && entry->address[0] != '\0')
-            rec_pack_node_entry(
-                &check->addresses,
-                &(struct rec_node_entry){.node = node, .address = span_str(entry->address)});
+        add_address(&check->addresses, node, entry);
+        if (!entry->removed || check->members->voters[node])
+            add_address(&check->present, node, entry);
     }
+}
+
+static void add_address(struct buf *records, uint32_t node, const struct roster_entry *entry)
+{
+    if (entry->listed && entry->address[0] != '\0')
+        rec_pack_node_entry(
+            records, &(struct rec_node_entry){.node = node, .address = span_str(entry->address)});
 }
 
 /* --- What they answer --- */
@@ -274,6 +292,18 @@ static bool call_roll(struct check *check)
     return is_answered;
 }
 
+/* From the address of a former member, only a node that still runs counts. */
+static bool counts(const struct check *check, const struct rec_presence *presence)
+{
+    struct rec_node_entry entry;
+    for (struct span list = buf_span(&check->present);
+         rec_next_node_entry(&list, &entry) == ERR_OK;) {
+        if (span_equal(entry.address, presence->address))
+            return true;
+    }
+    return presence->answer == PRESENCE_RUNS;
+}
+
 /* Returns false, with a message on stderr, if some address has given this answer. */
 static bool has_none(const struct check *check, enum presence answer, const char *what)
 {
@@ -281,7 +311,7 @@ static bool has_none(const struct check *check, enum presence answer, const char
     bool has_none = true;
     for (struct span list = buf_span(&check->presences);
          rec_next_presence(&list, &presence) == ERR_OK;) {
-        if (presence.answer != answer)
+        if (presence.answer != answer || !counts(check, &presence))
             continue;
         fprintf(stderr, "sierradb: at %.*s, the address of node %lu, %s\n",
                 (int)presence.address.len, (const char *)presence.address.ptr, presence.node, what);
@@ -295,7 +325,8 @@ static bool judge_answers(struct check *check)
     struct rec_presence presence;
     for (struct span list = buf_span(&check->presences);
          rec_next_presence(&list, &presence) == ERR_OK;) {
-        if (presence.answer != PRESENCE_EMPTY || presence.node >= NODE_COUNT_MAX)
+        if (presence.answer != PRESENCE_EMPTY || presence.node >= NODE_COUNT_MAX ||
+            !counts(check, &presence))
             continue;
         check->is_empty[presence.node] = true;
         check->members->replaces |= check->is_needed[presence.node];

@@ -266,6 +266,7 @@ void meta_make_member(struct meta *meta, const struct config *config)
     set_cluster_name(meta, config);
     if (config->node.count > 1)
         roster_add_birth(&meta->roster, config, meta->format);
+    meta->roster.is_even |= meta->roster.count > 0 && meta->format >= DATA_FORMAT_EVEN;
     meta_on_roster(meta);
 }
 
