@@ -23,6 +23,7 @@
 #include "supervisor/node/notify.h"
 #include "supervisor/node/original.h"
 #include "supervisor/node/password.h"
+#include "supervisor/node/roll_call.h"
 #include "supervisor/node/swap.h"
 
 #define STATS_MS 1000
@@ -113,9 +114,13 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
     }
     err = datadir_open(node->config, &node->datadir, error);
     if (err == ERR_OK)
+        err = roll_call_check_peer(node, error);
+    if (err == ERR_OK)
         err = open_meta(node, error);
     if (err == ERR_OK) /* meta.json may have raised bucket.count */
         err = datadir_check_run_dir(config, error);
+    if (err == ERR_OK)
+        err = allowance_check_files(config, resources_open_files(), error);
     if (err == ERR_OK)
         err = swap_complete(node->meta, error);
     if (err == ERR_OK)

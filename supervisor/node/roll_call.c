@@ -5,7 +5,7 @@
  *
  * This is the supervisor's side. A restore must not start a second store while the first still
  * runs. The result is a list of *presences*, which say what was found at each address; the command
- * judges them. */
+ * judges them. A first start that might begin a second store makes a roll call, too. */
 #include "supervisor/node/roll_call.h"
 
 #include <stdlib.h>
@@ -13,6 +13,9 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/config_keys.h"
+#include "common/layout.h"
+#include "proto/archive.h"
 
 struct roll_call {
     uint64_t id;
@@ -38,6 +41,37 @@ bool roll_call_poll(struct node *node, const struct msg_reload_req *request,
         return false;
     *ret_presences = buf_span(&call->presences);
     return true;
+}
+
+/* Any other index with one peer joins that peer's cluster. Index 0 doesn't, because the peer is
+ * usually the node itself, under a name that only the network can resolve. */
+enum err roll_call_check_peer(struct node *node, struct buf *error)
+{
+    const struct config *config = node->config;
+    if (config->network.peers.count != 1 || config->node.index != 0 ||
+        config->cluster.secret[0] == '\0' ||
+        access(layout_path(config->dir, "meta.json").text, F_OK) == 0)
+        return ERR_OK;
+    struct buf address = {0};
+    struct buf members = {0};
+    struct span presences = {0};
+    struct rec_presence presence;
+    config_print_peer(&config->network.peers.list[0], &address);
+    rec_pack_node_entry(&members, &(struct rec_node_entry){.address = buf_span(&address)});
+    const struct msg_reload_req request = {.roll_call = 1, .members = buf_span(&members)};
+    while (!roll_call_poll(node, &request, &presences))
+        uv_run(&node->loop, UV_RUN_DEFAULT);
+    const bool runs =
+        rec_next_presence(&presences, &presence) == ERR_OK && presence.answer == PRESENCE_RUNS;
+    if (runs)
+        buf_printf(error,
+                   "a node of the cluster runs at %.*s, but with the index 0 and one entry in "
+                   "network.peers, this node would begin a second store. Run `sierradb cluster "
+                   "add` there, and start this node as that says\n",
+                   (int)address.len, (const char *)address.ptr);
+    buf_release(&address);
+    buf_release(&members);
+    return runs ? ERR_CONFIG : ERR_OK;
 }
 
 /* After a failure there are no presences, which the command notices. */

@@ -16,7 +16,8 @@ from pathlib import Path
 
 import pytest
 from support.archive import ARCHIVE_KEY, wait_archived
-from support.node import wait_for
+from support.node import StartError, wait_for
+from support.splits import meta_of
 
 SECRET = "5c1e0b7a93d24f68"
 
@@ -174,6 +175,7 @@ def test_a_grown_cluster_comes_back_by_one_command(three, url):
     assert "restored 1 events" in restore(three[0]).stdout
     wait_voters(three)
     assert [length(node) for node in three] == [1, 1, 1]
+    assert [meta_of(node).get("even") for node in three] == [True] * 3
 
     # The restored generation has a list of its own, which also counts for a restore of the earlier one.
     wait_archived(three[0])
@@ -181,6 +183,35 @@ def test_a_grown_cluster_comes_back_by_one_command(three, url):
     shutil.rmtree(url / "initial" / "members")
     start_empty(three[0])
     assert "still runs with its data" in refusal(three[0], "initial", "--lost", "1,2")
+
+
+@pytest.mark.slow
+def test_the_generation_of_a_drill_does_not_hide_the_running_members(three, make, url, tmp_path):
+    """The drill is a single node, which has run with the archive of the cluster."""
+    first, drill = three[0], make()
+    first.cli("restore", str(url), "-d", drill.dir)
+    wait_archived(drill.start())
+    drill.stop()
+    start_empty(first)
+    assert "still runs with its data" in refusal(first, meta_of(drill)["generation"])
+
+
+@pytest.mark.slow
+def test_node_0_with_one_peer_begins_no_second_store(make):
+    """With any other index, these settings would join. A peer that is the node itself is no obstacle."""
+    first = make({"archive.url": ""})
+    first.config["network.peers"] = first.config["network.cluster_address"]
+    second = make({"archive.url": "", "node.index": 1, "network.peers": first.config["network.peers"]})
+    with first.start().client() as client:
+        client.ok("XADD", "order-17", "*", "event_name", "Placed")
+    first.cli("cluster", "add", "-d", first.dir)
+    wait_voters([first, second.start()])
+    first.kill()
+    shutil.rmtree(first.dir)
+    first.config["network.peers"] = second.config["network.cluster_address"]
+    with pytest.raises(StartError, match="would begin a second store"):
+        first.start()
+    assert not Path(first.dir, "meta.json").exists()
 
 
 @pytest.mark.slow
@@ -298,13 +329,18 @@ def test_a_removed_member_is_not_awaited(make, url):
     wait_recorded(url, nodes[3])
     before = lists_in(url)
     nodes[0].cli("cluster", "remove", "3", "-d", nodes[0].dir)
-    nodes.pop().stop()
+    removed = nodes.pop()
+    removed.stop()
     wait_for("a new list", lambda: not set(lists_in(url)) & set(before))
     with nodes[0].client() as client:
         client.ok("XADD", "order-17", "*", "event_name", "Shipped")
     wait_archived(nodes[0])
     nodes[2].kill()
     start_empty(*nodes[:2])
+    # The address of the removed node serves another cluster by now.
+    other = {"network.cluster_address": removed.config["network.cluster_address"], "cluster.secret": SECRET[::-1]}
+    stranger = make(other | {"archive.url": ""}).start()
+    stranger.cli("cluster", "add", "-d", stranger.dir)
     assert restore(nodes[0], "--lost", "2").returncode == 0
     nodes[2].kill()
     shutil.rmtree(nodes[2].dir)
