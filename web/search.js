@@ -12,6 +12,8 @@ const AGAIN_MS = 1000;
 // Matches the errors after which asking again wouldn't help. `run` words a lack of permission as "This user ...", and
 // "node N runs" says that a node's version is too old.
 const FINAL = /^(This user|INVALIDARG|ERR|READERR|TRYAGAIN node \d+ runs)/;
+// A cursor has a place for each bucket (shard), so the server refuses it once the buckets have been split.
+const OUTDATED = /^INVALIDARG .*the cursor of the last reply/;
 
 export class Search {
   // The command is given without its cursor. take(rows) gets each page; changed() is called whenever there is news.
@@ -45,7 +47,7 @@ export class Search {
       Object.assign(this, {cursor, percent: Math.max(percent, this.percent), done: cursor === "0", error: null});
       this.take(rows);
     } catch (error) {
-      this.error = error.message;
+      this.error = OUTDATED.test(error.message) ? "The store has more buckets now: reload the page." : error.message;
       this.running &&= !FINAL.test(error.message);
     }
   }

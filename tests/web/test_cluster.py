@@ -110,3 +110,17 @@ def test_a_split_shows_its_progress(start: Callable[..., Any], open_page: Callab
         gate.open()
         page.locator("tr", has_text="bucketd-7").wait_for()
         page.get_by_label("Split progress").wait_for(state="detached")
+
+
+def test_a_list_that_a_split_interrupts_says_so(start, open_page):
+    node = start({"bucket.count": 1})
+    with node.client() as client:
+        for number in range(500):
+            client.ok("EAPPEND", f"order-{number}", "OrderPlaced")
+    page = open_page(node.url)
+    go(page, "streams")
+    more = page.locator("button:text-is('More')")
+    more.wait_for()
+    node.cli("cluster", "buckets", "2", "-d", node.dir)
+    more.click()
+    page.wait_for_selector("[role=alert]:text-is('The store has more buckets now: reload the page.')")
