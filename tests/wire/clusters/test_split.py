@@ -76,6 +76,26 @@ def small_disk(node, size):
         subprocess.run(["umount", "--lazy", node.dir], check=True)
 
 
+def new_nodes(start, next_port, count, factor):
+    """Returns the nodes of a new store with one bucket, which haven't started yet."""
+    addresses = [f"127.0.0.1:{next_port()}" for _ in range(count)]
+    config = {"bucket.count": 1, "replication.factor": factor, "cluster.secret": "5c1e0b7a93d24f68"}
+    config["network.peers"] = ",".join(addresses)
+    return [
+        start(config | {"node.index": index, "network.cluster_address": address}, wait=None)
+        for index, address in enumerate(addresses)
+    ]
+
+
+def start_all(nodes):
+    for node in nodes:
+        node.start(wait=False)
+    for node in nodes:
+        fill(node.wait_ready(), 10)
+        waited(node)
+    return nodes
+
+
 def ended(command):
     out, errors = command.communicate(timeout=DEADLINE_S)
     return subprocess.CompletedProcess(command.args, command.returncode, out, errors)
@@ -288,19 +308,9 @@ def test_an_empty_store_needs_room_for_what_its_new_logs_allocate(start):
 @pytest.mark.parametrize("factor", [2, 3])
 def test_the_disk_of_another_node_refuses_the_split(start, next_port, factor):
     """A cluster with two replicas has no membership list yet, and must not begin one."""
-    addresses = [f"127.0.0.1:{next_port()}" for _ in range(3)]
-    config = {"bucket.count": 1, "replication.factor": factor, "cluster.secret": "5c1e0b7a93d24f68"}
-    config["network.peers"] = ",".join(addresses)
-    nodes = [
-        start(config | {"node.index": index, "network.cluster_address": address}, wait=None)
-        for index, address in enumerate(addresses)
-    ]
+    nodes = new_nodes(start, next_port, 3, factor)
     with small_disk(nodes[2], "100m"):
-        for node in nodes:
-            node.start(wait=False)
-        for node in nodes:
-            fill(node.wait_ready(), 10)
-            waited(node)
+        start_all(nodes)
         wait_for("the disk's figures", lambda: "disk_free_bytes" in waited(nodes[0])["nodes"][2], every=0.1)
         assert ("nodes" in meta_of(nodes[0])) == (factor == 3)
         check_refused(nodes, 8, r"node 2: its disk has \d+ MB free, but its new buckets need about 13\d MB, and 11 MB")
@@ -448,3 +458,81 @@ def test_nodes_join_a_split_store_with_the_old_count_and_take_part_in_the_next_s
     joined[0].stop()
     waited(joined[0].start())
     check_serves(joined[0], stored, 8)
+
+
+@contextmanager
+def removing(node, index):
+    """`cluster remove` runs beside the block, which begins when it waits for a node to take over."""
+    words = [node.binary, "cluster", "remove", str(index), "-d", node.dir]
+    with subprocess.Popen(
+        words, env=node.environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+    ) as command:
+        try:
+            assert "no other node can take its" in command.stdout.readline()
+            yield command
+        finally:
+            command.kill()
+
+
+@pytest.mark.slow
+def test_a_waiting_removal_outlasts_the_reload_of_its_node(start, next_port):
+    """Each node reloads at the switch of a split, as it does on SIGUSR2."""
+    first = start_all(new_nodes(start, next_port, 3, factor=3))[0]
+    with removing(first, 2) as command:
+        first.process.send_signal(signal.SIGUSR2)
+        wait_for("the reload", lambda: first.log_text().count("event=node.ready") == 2)
+        first.cli("cluster", "keep", "2", "-d", first.dir)
+        assert "its removal was undone" in ended(command).stderr
+
+
+@pytest.mark.slow
+def test_a_lost_node_that_none_can_replace_refuses_the_split(start, next_port):
+    nodes = start_all(new_nodes(start, next_port, 4, factor=4))
+    with removing(nodes[0], 3):
+        nodes[3].kill()
+    wait_for("the refusal", lambda: "node 3 is gone, and no other node" in buckets(nodes[0], 2, check=False).stderr)
+    assert split_of(nodes[0]) == {}
+
+
+@pytest.mark.slow
+def test_a_node_that_has_missed_the_plan_leaves_a_directory_called_previous_alone(start, next_port):
+    nodes = start_all(new_nodes(start, next_port, 3, factor=3))
+    late = nodes[2]
+    late.stop()
+    shutil.copytree(late.dir, late.dir + "-old", ignore=shutil.ignore_patterns("run"))
+    waited(late.start())
+    buckets(nodes[0], 2)
+    late.stop()
+    shutil.rmtree(late.dir)
+    os.rename(late.dir + "-old", late.dir)
+    own = Path(late.dir, "previous", "notes")
+    own.mkdir(parents=True)
+    late.start(wait=False)
+    wait_for("its switch", lambda: meta_of(late)["bucket"]["count"] == 2)
+    wait_for("the removal of its parents", lambda: "previous" not in meta_of(late)["split"])
+    assert list(own.parent.iterdir()) == [own]
+
+
+@pytest.mark.slow
+def test_top_goes_on_after_the_switch_and_ends_with_its_node(start):
+    node = start(ONE)
+    words = [node.binary, "top", "--json", "-d", node.dir]
+    with subprocess.Popen(words, env=node.environment(), stdout=subprocess.PIPE, text=True) as top:
+        try:
+            assert "bucketd-0" in top.stdout.readline()
+            buckets(node, 2)
+            assert any("bucketd-1" in line for line in top.stdout)
+            node.stop()
+            assert ended(top).returncode == 1
+        finally:
+            top.kill()
+
+
+@pytest.mark.slow
+def test_the_limit_of_open_files_must_suffice_for_the_new_buckets(start):
+    node = start(ONE | {"threads.read": 1, "threads.write": 1})
+    buckets(node, 8)
+    node.stop()
+    node.prefix = ["prlimit", "--nofile=55"]
+    with pytest.raises(StartError, match="limit of open files is 55: expected at least 56"):
+        node.start()

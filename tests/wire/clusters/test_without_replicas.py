@@ -63,7 +63,7 @@ def test_its_backup_is_restored_beside_the_others(nodes, start, tmp_path):
     assert "All is well" in empty.cli("verify", made["path"]).stdout
     position = run(full, "run", "EPOSITION").stdout.strip()
     other = json.loads(run(full, "backup", tmp_path, "--json").stdout)["path"]
-    # The alert NoBackup takes the newest time of this file on any node.
+    # This file has the time for the alert NoBackup, which an empty backup must not silence.
     assert [Path(node.dir, "last-backup").exists() for node in nodes] == [False, True]
 
     for buckets, words in (1, [made["path"], other]), (2, [other, made["path"], "--buckets", 2, "--until", position]):
