@@ -5,8 +5,8 @@
  * one that is surveyed, a record has its members, the age of its newest object, and a hash of all
  * names, which changes when somebody writes. The survey begins at the generation that has the list
  * of members for the requested one, or for the newest. With `with_later`, it covers all later ones
- * too, and ends with the members of the earlier ones, since a drill's generation may be newer than
- * that of the running store. The records go back to the command through the descriptor of stdin. */
+ * too, and then the earlier ones, since a drill's generation may be newer than that of the running
+ * store. The records go back to the command through the descriptor of stdin. */
 #include <unistd.h>
 #include <xxhash.h>
 
@@ -15,7 +15,6 @@
 #include "common/clock.h"
 
 static bool survey_generation(struct archive *archive, uint64_t generation, struct buf *out);
-static bool add_earlier(struct archive *archive, uint64_t generation, struct buf *out);
 
 int survey_run(struct archive *archive)
 {
@@ -37,7 +36,7 @@ int survey_run(struct archive *archive)
             is_done = survey_generation(archive, all[i], &out);
     }
     for (size_t i = 0; i < count && all[i] < first && task->with_later != 0 && is_done; i++)
-        is_done = add_earlier(archive, all[i], &out);
+        is_done = survey_generation(archive, all[i], &out);
     is_done =
         is_done && (out.len == 0 || write(STDIN_FILENO, out.ptr, out.len) == (ssize_t)out.len);
     buf_release(&out);
@@ -68,21 +67,6 @@ static bool survey_generation(struct archive *archive, uint64_t generation, stru
     survey.members = buf_span(&members);
     survey.problem = span_str(folder.problem);
     rec_pack_archive_survey(out, &survey);
-    buf_release(&members);
-    members_folder_release(&folder);
-    return is_read;
-}
-
-static bool add_earlier(struct archive *archive, uint64_t generation, struct buf *out)
-{
-    struct members_folder folder = {0};
-    struct buf members = {0};
-    const bool is_read =
-        members_read(archive->storage, generation, &folder) == ERR_OK || archive_fail(archive);
-    members_pack(&folder.merged, &members);
-    rec_pack_archive_survey(out, &(struct rec_archive_survey){.generation = generation,
-                                                              .members = buf_span(&members),
-                                                              .idle_ms = UINT64_MAX});
     buf_release(&members);
     members_folder_release(&folder);
     return is_read;

@@ -16,6 +16,7 @@
 #include "common/config_keys.h"
 #include "common/layout.h"
 #include "proto/archive.h"
+#include "supervisor/node/password.h"
 
 struct roll_call {
     uint64_t id;
@@ -49,9 +50,11 @@ enum err roll_call_check_peer(struct node *node, struct buf *error)
 {
     const struct config *config = node->config;
     if (config->network.peers.count != 1 || config->node.index != 0 ||
-        config->cluster.secret[0] == '\0' ||
         access(layout_path(config->dir, "meta.json").text, F_OK) == 0)
         return ERR_OK;
+    struct buf ignored = {0}; /* Without a secret, no node answers the call. */
+    (void)!password_prepare_secret(node->config, false, &ignored);
+    buf_release(&ignored);
     struct buf address = {0};
     struct buf members = {0};
     struct span presences = {0};

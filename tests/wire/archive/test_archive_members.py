@@ -211,7 +211,12 @@ def test_node_0_with_one_peer_begins_no_second_store(make):
     first.config["network.peers"] = second.config["network.cluster_address"]
     with pytest.raises(StartError, match="would begin a second store"):
         first.start()
-    assert not Path(first.dir, "meta.json").exists()
+    first.kill()
+    Path(first.dir, "secret").touch(0o600)
+    Path(first.dir, "secret").write_text(first.config.pop("cluster.secret"))
+    with pytest.raises(StartError, match="would begin a second store"):
+        first.start()
+    assert first.log_text().count("would begin") == 2 and not Path(first.dir, "meta.json").exists()
 
 
 @pytest.mark.slow
