@@ -167,6 +167,8 @@ static void claim_index(struct node *node)
     if (meta->node_count == 1 || meta->replication_factor > 1 || meta->directory != 0 ||
         own == NULL || own->directory != 0)
         return;
+    /* A node with such a number knows its generation only if meta.json names it. */
+    meta_set_generation(meta, meta->generation);
     struct roster_entry entry = *own;
     entry.directory = meta->directory = join_new_directory();
     roster_change(&meta->roster, meta->node_index, entry);
