@@ -15,6 +15,7 @@
 
 #include "common/generation.h"
 #include "common/assert.h"
+#include "common/data_format.h"
 #include "netd/cluster/internal.h"
 
 #define OFFER_EVERY_MS 1000U
@@ -95,8 +96,10 @@ void split_on_gossip(struct cluster *cluster, uint32_t node, struct span records
 }
 
 /* Nodes with different bucket counts have no session, so a node that has missed the switch learns
- * of it here. The node obeys only if the switch began in its own generation, or if it has nothing
- * to lose. So a store that was restored into more buckets can't make anybody delete data. */
+ * of it here. The node obeys only if it has nothing to lose, or if it has taken part in the split:
+ * that began in its own generation, and raised its data format. Id and generation alone prove
+ * nothing, since all new clusters of one name have the same. So neither such a cluster nor a store
+ * that was restored into more buckets can make anybody delete data. */
 void split_on_refused(void *ctx, const struct msg_peer_hello *hello)
 {
     struct cluster *cluster = ctx;
@@ -106,10 +109,12 @@ void split_on_refused(void *ctx, const struct msg_peer_hello *hello)
                                         .next_generation = hello->generation,
                                         .parents = cluster->bucket_count,
                                         .children = hello->bucket_count};
+    const bool is_empty = !peers_own_has_data(cluster->peers) && !cluster_is_listed(cluster);
     /* The hello has its parents' generation plus 1, and 0 if its store was never split. */
-    const bool is_empty =
-        generation == GENERATION_NONE || (!cluster->config.has_data && !cluster_is_listed(cluster));
-    if (hello->parent_generation != 0 && (hello->parent_generation - 1 == generation || is_empty) &&
+    const bool has_taken_part =
+        cluster->config.format >= DATA_FORMAT_SPLIT &&
+        (generation == GENERATION_NONE || hello->parent_generation == generation + 1);
+    if (hello->parent_generation != 0 && (is_empty || has_taken_part) &&
         uuid_equal(&hello->log_id, &cluster->config.cluster_id) && split_plan_is_valid(&plan) &&
         hello->partition_count == cluster->config.config->partition.count)
         offer(cluster, &plan);

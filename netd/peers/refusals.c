@@ -19,6 +19,11 @@ void peers_has_data(struct peers *peers)
     peers->own.settings.has_data = true;
 }
 
+bool peers_own_has_data(const struct peers *peers)
+{
+    return peers->own.settings.has_data;
+}
+
 void peers_set_parent_generation(struct peers *peers, uint64_t generation)
 {
     peers->own.settings.parent_generation = generation + 1;

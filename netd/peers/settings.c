@@ -88,13 +88,19 @@ bool peer_settings_own_wrong(const struct peer_settings *own, const struct peer_
     return theirs->has_data && !own->has_data && !peer_settings_agree(own, theirs);
 }
 
+/* Whether `late` is about to switch as `split` has, by the rule of netd/cluster/split.c. */
+static bool follows(const struct peer_settings *late, const struct peer_settings *split)
+{
+    return split->parent_generation == late->generation + 1 &&
+           (!late->has_data || late->format >= DATA_FORMAT_SPLIT);
+}
+
 void peer_settings_explain(const struct peer_settings *own, const struct peer_settings *theirs,
                            uint32_t node, struct span version, struct buf *to)
 {
     if (explain_format(own, theirs, node, version, to))
         return;
-    if (own->parent_generation == theirs->generation + 1 ||
-        theirs->parent_generation == own->generation + 1) {
+    if (follows(own, theirs) || follows(theirs, own)) {
         buf_printf(
             to,
             "this node has %lu buckets and node %u has %lu: the one with fewer is about to switch",
@@ -104,7 +110,8 @@ void peer_settings_explain(const struct peer_settings *own, const struct peer_se
     if (own->has_data && theirs->has_data && (was_split(own, theirs) || was_split(theirs, own))) {
         buf_printf(to,
                    "this node has %lu buckets and node %u has %lu: the one with fewer has missed "
-                   "more than the last split. Give it an empty data directory",
+                   "the start of a split, or is another store. Once its data isn't needed, empty "
+                   "its directory, and start it as `sierradb cluster add` says on the other one",
                    own->bucket_count, node, theirs->bucket_count);
         return;
     }

@@ -182,12 +182,13 @@ def staged_segments(node: ClusterNode) -> int:
 def split_missed(trial: Trial) -> None:
     """A node's old disk and an empty node with the old settings both learn of the switch, and follow it"""
     cluster, late = trial.cluster, trial.cluster.nodes[3]
+    spans = [split(trial, 8)]  # A disk from before the first split can't be told from another store's.
     trial.fault("node 3 is copied")
     late.stop()
     shutil.copytree(late.dir, late.dir + "-old", ignore=shutil.ignore_patterns("run"))
     late.start()
     cluster.wait_settled()
-    spans = [split(trial, 8)]
+    spans.append(split(trial, 16))
     for disk in "its old disk", "an empty disk":
         trial.fault(f"node 3 returns with {disk}")
         late.kill()
@@ -195,7 +196,7 @@ def split_missed(trial: Trial) -> None:
         if disk == "its old disk":
             shutil.copytree(late.dir + "-old", late.dir, dirs_exist_ok=True)
         late.start()
-        wait_switched(trial, 8)
+        wait_switched(trial, 16)
         wait_placed(cluster, *range(4))
     finish(trial, spans)
 

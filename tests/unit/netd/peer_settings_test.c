@@ -115,22 +115,27 @@ START_TEST(a_new_node_fits_a_store_that_was_restored_and_then_split)
 }
 END_TEST
 
-START_TEST(a_node_that_has_missed_two_splits_needs_an_empty_directory)
+#define MISSED                                                                                     \
+    ": the one with fewer has missed the start of a split, or is another store. Once its data "    \
+    "isn't needed, empty its directory, and start it as `sierradb cluster add` says on the other " \
+    "one"
+
+/* The start of a split raises the data format of all nodes that run. */
+START_TEST(a_node_that_has_missed_the_start_of_a_split_must_join_anew)
 {
     const struct peer_settings split = split_store();
     struct peer_settings late = usual;
     late.knows = split.knows;
     late.log_id = split.log_id;
-    check_explained(&late, &split,
-                    "this node has 4 buckets and node 1 has 16: the one with fewer has missed more "
-                    "than the last split. Give it an empty data directory");
-    check_explained(&split, &late,
-                    "this node has 16 buckets and node 1 has 4: the one with fewer has missed more "
-                    "than the last split. Give it an empty data directory");
     late.generation = 8;
+    check_explained(&late, &split, "this node has 4 buckets and node 1 has 16" MISSED);
+    check_explained(&split, &late, "this node has 16 buckets and node 1 has 4" MISSED);
+    late.format = DATA_FORMAT_SPLIT;
     check_explained(&late, &split,
                     "this node has 4 buckets and node 1 has 16: the one with fewer is about to "
                     "switch");
+    late.generation = 7; /* The node has missed two switches. */
+    check_explained(&late, &split, "this node has 4 buckets and node 1 has 16" MISSED);
     late.generation = 10; /* The old buckets were restored after the split. */
     check_explained(&late, &split,
                     "this node and node 1 refuse each other: bucket.count is 4 here and 16 there; "
@@ -145,6 +150,6 @@ int main(void)
     tcase_add_test(tcase, an_old_program_is_told_what_to_do);
     tcase_add_test(tcase, a_restored_store_is_another_one);
     tcase_add_test(tcase, a_new_node_fits_a_store_that_was_restored_and_then_split);
-    tcase_add_test(tcase, a_node_that_has_missed_two_splits_needs_an_empty_directory);
+    tcase_add_test(tcase, a_node_that_has_missed_the_start_of_a_split_must_join_anew);
     return run_case(tcase);
 }

@@ -498,19 +498,56 @@ def test_a_lost_node_that_none_can_replace_refuses_the_split(start, next_port):
 def test_a_node_that_has_missed_the_plan_leaves_a_directory_called_previous_alone(start, next_port):
     nodes = start_all(new_nodes(start, next_port, 3, factor=3))
     late = nodes[2]
+    buckets(late, 2)
+    wait_until_clean(late)
     late.stop()
     shutil.copytree(late.dir, late.dir + "-old", ignore=shutil.ignore_patterns("run"))
     waited(late.start())
-    buckets(nodes[0], 2)
+    buckets(nodes[0], 4)
     late.stop()
     shutil.rmtree(late.dir)
     os.rename(late.dir + "-old", late.dir)
     own = Path(late.dir, "previous", "notes")
     own.mkdir(parents=True)
     late.start(wait=False)
-    wait_for("its switch", lambda: meta_of(late)["bucket"]["count"] == 2)
+    wait_for("its switch", lambda: meta_of(late)["bucket"]["count"] == 4)
     wait_for("the removal of its parents", lambda: "previous" not in meta_of(late)["split"])
     assert list(own.parent.iterdir()) == [own]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("factor", [2, 3])
+def test_a_node_of_a_split_store_does_not_switch_a_new_store_of_the_same_name(start, next_port, tmp_path, factor):
+    """Both stores have the same id, and begin in the same generation. With two replicas, the new one has no
+    membership list."""
+    nodes = new_nodes(start, next_port, 3, factor)
+    for node in nodes:
+        node.config["bucket.count"] = 4  # Each node then has data to lose.
+    buckets(old := start_all(nodes)[2], 8)
+    for node in nodes:
+        node.stop()
+        Path(node.dir).rename(tmp_path / str(node.config["node.index"]))
+    start_all(nodes)
+    old.stop()
+    shutil.rmtree(old.dir)
+    (tmp_path / "2").rename(old.dir)
+    old.start(wait=False)
+    for node in nodes:
+        wait_for("the refusal", lambda node=node: "or is another store" in node.log_text())
+    assert [meta_of(node)["bucket"]["count"] for node in nodes] == [4, 4, 8]
+
+
+@pytest.mark.slow
+def test_nodes_with_one_replica_still_know_their_store_after_a_restart_of_all(start, next_port):
+    """The first membership list gives each such node a number for its directory, as a join does."""
+    nodes = start_all(new_nodes(start, next_port, 3, factor=1))
+    nodes[0].cli("cluster", "autoreplace", "-d", nodes[0].dir)
+    for node in nodes:
+        wait_for("its number", lambda node=node: meta_of(node).get("directory"))
+        waited(node)
+    for node in nodes:
+        node.stop()
+    buckets(start_all(nodes)[0], 2)
 
 
 @pytest.mark.slow
