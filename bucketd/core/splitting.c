@@ -8,6 +8,7 @@
  * the step, reports it to netd instead. Both calls return when they want to be called next. */
 #include "bucketd/core/bucket_internal.h"
 
+static struct stage_merges merges_of(const struct bucket *bucket);
 static void on_unfenced(void *ctx);
 
 void splitting_init(struct bucket *bucket)
@@ -64,10 +65,22 @@ uint64_t splitting_write(struct bucket *bucket, uint64_t now)
 uint64_t splitting_report(struct bucket *bucket, uint64_t now)
 {
     if (bucket->config.staged_plan != 0)
-        return stage_turn(&bucket->split, now, bucket_merge_lag(bucket) != MERGE_LAG_NONE);
+        return stage_turn(&bucket->split, now, merges_of(bucket));
     if (bucket->config.bucket == SPLIT_BUCKET)
         steps_tell(&bucket->split);
     return UINT64_MAX;
+}
+
+static struct stage_merges merges_of(const struct bucket *bucket)
+{
+    uint64_t covered = UINT64_MAX;
+    if (run_jobs_are_merging(&bucket->run_jobs))
+        covered = runs_end(&bucket->runs);
+    if (table_jobs_are_merging(&bucket->id_jobs))
+        covered = min_u64(covered, bucket->ids.covered);
+    if (bucket->has_tags && table_jobs_are_merging(&bucket->term_jobs))
+        covered = min_u64(covered, bucket->terms.covered);
+    return (struct stage_merges){covered, bucket_merge_lag(bucket) != MERGE_LAG_NONE};
 }
 
 static void on_unfenced(void *ctx)

@@ -152,6 +152,14 @@ struct merge_progress run_jobs_progress(const struct run_jobs *jobs)
                                    .percent = 100 * max_u64(hash, run_hash_end(oldest)) >> 32};
 }
 
+bool run_jobs_are_merging(const struct run_jobs *jobs)
+{
+    const struct runs *runs = jobs->config.runs;
+    const struct merge_candidates log = {.segments = runs_uncovered(runs)};
+    return jobs->config.content != RUN_CONTENT_NONE && !jobs->scheduler.lacks_room &&
+           merge_policy_choose(runs, log).action != MERGE_NOTHING;
+}
+
 /* --- removals --- */
 
 static bool has_files(const struct scheduler *scheduler)

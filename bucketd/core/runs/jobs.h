@@ -80,3 +80,5 @@ struct merge_progress {
     uint64_t percent;
 };
 struct merge_progress run_jobs_progress(const struct run_jobs *jobs);
+/* Tells whether a merge is under way, or is due and has the disk space. */
+bool run_jobs_are_merging(const struct run_jobs *jobs);

@@ -66,6 +66,8 @@ struct split {
     const char *failure;            /* why this staged replica can't go on; NULL: it can */
     struct msg_split_progress told; /* the progress that netd knows */
     bool has_told;
+    uint64_t copied_segments; /* the log's segments when the copy was complete; 0: it isn't yet */
+    bool has_merged;          /* merges have since covered the sealed ones among them */
 };
 
 /* Whether the event loop must call these files. Without a split, this test is their only cost. */
@@ -96,5 +98,9 @@ uint64_t divider_closed_step(const struct split *split);
 void divider_release(struct divider *divider);
 
 /* --- stage.c --- */
+struct stage_merges {
+    uint64_t covered; /* no segment below this one waits for a merge; UINT64_MAX: none is due */
+    bool are_behind;  /* as in merges/pace.h */
+};
 /* Ends a staged replica's turn. Returns when it wants to be called next. */
-uint64_t stage_turn(struct split *split, uint64_t now_ns, bool merges_are_behind);
+uint64_t stage_turn(struct split *split, uint64_t now_ns, struct stage_merges merges);

@@ -7,8 +7,12 @@
  * (a *fence*) to switch to the children. `closed_step` is the last fence up to which the divider
  * has committed everything.
  *
- * After the switch, recovery reads the newest segment of each child while clients wait. So once a
- * round is near, the replica begins a new segment whenever its own has grown beyond LEAVE_BYTES. */
+ * Reads are slow until merges have covered the copied segments with sorted runs and lookup tables,
+ * so READY waits for that. Segments that follow the copy needn't be covered, because merges may
+ * never rest while clients append. netd says with `is_near` that the copy is complete everywhere.
+ *
+ * After the switch, recovery reads the newest segment of each child while clients wait. So once
+ * those merges are done, the replica begins a new segment whenever its own exceeds LEAVE_BYTES. */
 #include "bucketd/core/split/split.h"
 
 #define LEAVE_BYTES     (8U << 20)
@@ -18,20 +22,24 @@
 #define LOOK_NS     (500 * NS_PER_MS)
 
 static bool is_divider(const struct split *split);
-static enum split_stage judge(struct split *split, uint64_t now_ns, bool merges_are_behind);
+static enum split_stage judge(struct split *split, uint64_t now_ns, struct stage_merges merges);
 static uint64_t permille(const struct split *split);
 static void tell(struct split *split, const struct msg_split_progress *progress);
 
-uint64_t stage_turn(struct split *split, uint64_t now_ns, bool merges_are_behind)
+uint64_t stage_turn(struct split *split, uint64_t now_ns, struct stage_merges merges)
 {
     struct events *events = split->events;
     const struct lsn end = wal_durable(events->wal);
-    if (split->heard.is_near && !split_is_fenced(split->heard.step) && end.offset > LEAVE_BYTES &&
-        end.segment == wal_segment(events->wal))
+    if (split->heard.is_near && split->copied_segments == 0)
+        split->copied_segments = wal_segment(events->wal) + 1;
+    split->has_merged |= split->copied_segments > 0 && events->segments->sealing == 0 &&
+                         merges.covered >= split->copied_segments - 1;
+    if (split->heard.is_near && split->has_merged && !split_is_fenced(split->heard.step) &&
+        end.offset > LEAVE_BYTES && end.segment == wal_segment(events->wal))
         (void)wal_leave(events->wal);
     if (events->segments->sealing <= SEALING_MAX)
         wal_go_on_leaving(events->wal);
-    const enum split_stage stage = judge(split, now_ns, merges_are_behind);
+    const enum split_stage stage = judge(split, now_ns, merges);
     tell(split, &(struct msg_split_progress){
                     .plan = split->staged_plan,
                     .stage = stage,
@@ -49,7 +57,7 @@ static bool is_divider(const struct split *split)
 
 /* A follower with a corrupt or lost log is repaired as usual. The divider's log can't be: it alone
  * may lead, and it can't be elected with fewer entries than another replica has. */
-static enum split_stage judge(struct split *split, uint64_t now_ns, bool merges_are_behind)
+static enum split_stage judge(struct split *split, uint64_t now_ns, struct stage_merges merges)
 {
     const struct events *events = split->events;
     const struct divider *divider = &split->divider;
@@ -66,7 +74,9 @@ static enum split_stage judge(struct split *split, uint64_t now_ns, bool merges_
         return STAGE_COPYING;
     const bool restarts_quickly =
         wal_durable(events->wal).offset <= READY_BYTES_MAX && events->segments->sealing == 0;
-    return restarts_quickly && !merges_are_behind ? STAGE_READY : STAGE_NEAR;
+    const bool reads_quickly =
+        (split->has_merged || merges.covered == UINT64_MAX) && !merges.are_behind;
+    return restarts_quickly && reads_quickly ? STAGE_READY : STAGE_NEAR;
 }
 
 static uint64_t permille(const struct split *split)

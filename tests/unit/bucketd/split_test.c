@@ -266,6 +266,27 @@ START_TEST(a_divider_goes_on_after_each_restart)
 }
 END_TEST
 
+/* At one byte a second, the child's merges rest for longer after their first piece than the test
+ * takes. Its few segments are far from the backlog at which merges count as behind. */
+START_TEST(a_child_is_ready_only_when_its_copy_is_merged)
+{
+    const bool is_slow = _i == 1;
+    child->config.run_content = RUN_CONTENT_EVENTS;
+    child->config.merge_bytes_per_s = is_slow ? 1 : 0;
+    start(child);
+    append(300);
+    copy_all();
+    send(child, &(struct msg){.tag = TAG_split_step, .u.split_step = {.plan = 1, .is_near = true}});
+    copy_once();
+    struct bucket_stats stats;
+    bucket_get_stats(child->bucket, &stats);
+    ck_assert(is_slow ? stats.uncovered_segments > 1 : stats.uncovered_segments <= 1);
+    ck_assert_int_eq(bucket_merge_lag(child->bucket), MERGE_LAG_NONE);
+    ck_assert_uint_eq(progress.stage, is_slow ? STAGE_NEAR : STAGE_READY);
+    bucket_stop(child->bucket);
+}
+END_TEST
+
 /* The parent's last event belongs to the other child, so only the bound that closes the step makes
  * this child assign higher positions. The child has 51 of the 103 events, and one of its own. */
 START_TEST(a_child_is_closed_at_the_fence_above_all_positions)
@@ -322,6 +343,7 @@ int main(void)
     tcase_add_test(tcase, a_late_request_reopens_no_cancelled_plan);
     tcase_add_test(tcase, a_parent_lends_only_for_the_stored_plan);
     tcase_add_test(tcase, a_divider_goes_on_after_each_restart);
+    tcase_add_loop_test(tcase, a_child_is_ready_only_when_its_copy_is_merged, 0, 2);
     tcase_add_test(tcase, a_child_is_closed_at_the_fence_above_all_positions);
     tcase_add_test(tcase, a_checkpoint_outlasts_a_restore_of_the_children);
     return run_case(tcase);
