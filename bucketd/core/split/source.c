@@ -57,6 +57,10 @@ void source_on_request(struct split *split, uint32_t link, const struct msg_spli
     } else if (source->is_running) {
         request_fail(env, link, req->req_id, ERR_BUSY, "a read for that child is running");
     } else {
+        /* The bulk of a copy gives way to clients. A child that has caught up mustn't wait. */
+        const bool is_bulk =
+            source->reply.last_idx < source->reply.commit_idx && !split_is_fenced(reply.step);
+        source->read.job.kind = is_bulk ? JOB_MERGE : JOB_READ;
         source->is_running = true;
         source->link = link;
         source->child = (uint32_t)req->child;
