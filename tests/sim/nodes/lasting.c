@@ -33,7 +33,8 @@
 #define STEADY_CLIENTS   5U
 #define FLIP_STEP_BYTES  (16U << 10)
 /* A bucket may have two terms with a leader: the one before the fault, and the one after the
- * handover. */
+ * handover. A third is allowed only at a node that has had neither: that may be the preferred
+ * leader, whose probation after an earlier fault ends. */
 #define TERMS_MAX 2U
 /* A replica may take twice as long to catch up as an overload lasts. Its link is as fast as the one
  * that has carried those appends to the quorum, and half of what it gets may be sent again. */
@@ -41,6 +42,7 @@
 
 struct terms {
     uint64_t last[BUCKETS_MAX], count[BUCKETS_MAX];
+    uint64_t leaders[BUCKETS_MAX]; /* a bit for each node that has led */
 };
 
 static void break_disk(struct world *world, enum fault_class fault, uint32_t node);
@@ -388,8 +390,11 @@ static void watch_terms(struct world *world, struct terms *terms, uint64_t ns)
                 &world->machines[i / world->bucket_count].replicas[bucket].report.last;
             if (state->role != VIEW_LEADER || state->term <= terms->last[bucket])
                 continue;
+            const uint64_t bit = UINT64_C(1) << (i / world->bucket_count);
+            const bool is_new_leader = (terms->leaders[bucket] & bit) == 0;
             terms->last[bucket] = state->term;
-            if (++terms->count[bucket] > TERMS_MAX)
+            terms->leaders[bucket] |= bit;
+            if (++terms->count[bucket] > TERMS_MAX + is_new_leader)
                 trace_fail(&world->trace, "the leadership of bucket %u flaps", bucket);
         }
         world_pass(world, 10 * MS);
