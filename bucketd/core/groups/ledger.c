@@ -142,6 +142,7 @@ static void rebuild(struct ledger *ledger, uint64_t newest, const struct wal_poi
 {
     struct wal_point end;
     uint64_t segment = read_last_file(ledger, newest - 1, &end);
+    uint64_t first = segment; /* the segment after the snapshot that was read */
     for (unsigned tries = 1; segment < newest;) {
         log_info(ledger->env->log, "groups.rebuild", "segment=%" PRIu64 " remaining=%" PRIu64,
                  segment, newest - segment);
@@ -150,9 +151,11 @@ static void rebuild(struct ledger *ledger, uint64_t newest, const struct wal_poi
             end_replayed(ledger, segment, &end, segment + 1 == newest);
             segment++;
         } else if (err == ERR_IO && tries++ < SCAN_TRIES) {
-            segment = read_last_file(ledger, segment, &end);
-        } else if (err == ERR_INVALID && segment > 0 && tries++ < SCAN_TRIES) {
-            segment = read_last_file(ledger, segment - 1, &end);
+            first = segment = read_last_file(ledger, segment, &end);
+        } else if (err == ERR_INVALID && segment > 0 &&
+                   (segment == first || tries++ < SCAN_TRIES)) {
+            /* Any number of snapshots may be of another log, such as the one before a split. */
+            first = segment = read_last_file(ledger, segment - 1, &end);
         } else {
             ledger->needs_repair = true;
             ledger->damaged_segment = segment;

@@ -121,6 +121,32 @@ static void remove_snapshots(struct bucket_run *run)
     }
 }
 
+/* Both logs have the same store's id and bucket, as a parent and its first child have. */
+START_TEST(the_snapshots_of_another_log_are_all_passed_over)
+{
+    struct bucket_run *runs[2];
+    char name[16];
+    char path[48];
+    for (unsigned i = 0; i < 2; i++) {
+        runs[i] = open_evicting(STREAMS);
+        begin_streams(runs[i], 1, (struct rec_stream_retention){.max_len = 5 + i});
+        while (bucket_run_segments(runs[i]) < 8)
+            append(runs[i], i == 0 ? "own" : "other");
+    }
+    bucket_run_close(runs[0]);
+    for (unsigned segment = 0; segment < 7; segment++) {
+        (void)snprintf(path, sizeof path, "segments/%010u/groups", segment);
+        struct buf *own = mem_disk_bytes(runs[0]->mem, path);
+        own->len = 0;
+        buf_append_span(own, buf_span(mem_disk_bytes(runs[1]->mem, path)));
+    }
+    bucket_run_open(runs[0]);
+    check_setting(runs[0], name_of(0, name), (struct rec_stream_retention){.max_len = 5});
+    bucket_run_free(runs[0]);
+    bucket_run_free(runs[1]);
+}
+END_TEST
+
 /* --- evictions --- */
 
 /* Each stream has two records: its setting, and the trim that empties it. Evictions begin with the
@@ -533,5 +559,6 @@ int main(void)
     tcase_add_test(tcase, only_deleting_all_of_a_stream_removes_its_setting);
     tcase_add_test(tcase, an_evicted_setting_is_awaited_from_the_disk);
     tcase_add_test(tcase, a_record_takes_along_no_event_that_a_group_needs_by_then);
+    tcase_add_test(tcase, the_snapshots_of_another_log_are_all_passed_over);
     return run_case(tcase);
 }
