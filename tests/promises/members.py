@@ -45,15 +45,19 @@ def remove(world: World, node: Node) -> None:
     if node in store.leaving or not can_spare(world, node):
         return
     store.wait_whole()
-    words = [store.node.binary, "-d", store.node.dir, "cluster", "remove", str(index_of(node))]
+    begin_removal(store, index_of(node))
+    store.leaving.append(node)
+    store.site.happened["removals"] += 1
+
+
+def begin_removal(store: Store, index: int) -> None:
+    words = [store.node.binary, "-d", store.node.dir, "cluster", "remove", str(index)]
     store.note(*words[3:])
     with subprocess.Popen(words, env=store.node.environment(), stdout=store.journal, stderr=store.journal) as command:
         try:
-            store.eventually(Fault.REFUSED, lambda: not is_removed(store.node, index_of(node)) and words)
+            store.eventually(Fault.REFUSED, lambda: not is_removed(store.node, index) and words)
         finally:
             command.terminate()
-    store.leaving.append(node)
-    store.site.happened["removals"] += 1
 
 
 def keep(world: World) -> None:
@@ -124,13 +128,14 @@ def restore_without_joiners(store: Store, *words: object) -> None:
 
     store.eventually(Fault.REFUSED, refusal)
     store.site.happened["restores with lost members"] += bool(lost)
-    for entry in entries_of(store.node):
-        if entry["index"] < len(store.founders):
-            continue
-        if len(store.nodes) < REPLICAS:  # A removal would wait for a node that can take the replicas.
-            store.add_node(entry["index"], store.founders[0].config["network.cluster_address"]).start(wait=False)
-        else:
-            store.operate("cluster", "remove", entry["index"])
+    gone = [entry["index"] for entry in entries_of(store.node) if entry["index"] >= len(store.founders)]
+    while gone and len(store.nodes) < REPLICAS:  # A removal would wait for a node that can take the replicas.
+        store.add_node(gone.pop(0), store.founders[0].config["network.cluster_address"]).start(wait=False)
+    for index in gone[1:]:  # A removal waits while another member that should hold replicas is unreachable.
+        store.operate("cluster", "status", "--json")
+        begin_removal(store, index)
+    for index in gone:
+        store.operate("cluster", "remove", index)
 
 
 def can_spare(world: World, node: Node) -> bool:
