@@ -113,7 +113,7 @@ def libraries() -> list[Step]:
         *steps.library_builds(RELEASE),
         steps.library_tests(RELEASE, "libraries-node", "conformance"),
         steps.library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'"),
-        steps.library_tests(RELEASE, "libraries-together", "tests/libraries/test_*.py"),
+        steps.library_tests(RELEASE, "libraries-together", "tests/libraries --ignore tests/libraries/conformance"),
         steps.released_programs(RELEASE),
         *(on(RELEASE, f"libraries-plants-{language}", SCENARIOS, f"tests/libraries/conformance/plants {language}",
              needs=(f"build-{language}",), load=WAITING) for language in LANGUAGES),
