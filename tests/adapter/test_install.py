@@ -98,14 +98,14 @@ def test_the_client_library_installs_beside_it(store, tmp_path, source):
 
 
 @pytest.mark.parametrize("document", ["README.md", "clients/python/README.md"])
-def test_the_printed_installation_works_with_the_system_s_python(store, tmp_path, name, document):
+def test_the_printed_installation_works_with_the_system_s_python(store, tmp_path, document):
     """Debian's own pip refuses to install anything (PEP 668). tests/wire/documents checks other pages."""
     text = Path(ROOT, document).read_text(encoding="utf-8")
     block = re.search(r"^```sh.*\n([^`]*pip install [^`]*)^```", text, re.M)[1]
     commands = re.sub(r"^[^#\n]*apt-get.*\n", "", block, flags=re.M)  # tests/platforms/readme runs that line
     shutil.copytree(f"{ROOT}/clients/python", tmp_path / "clients" / "python")
     script = f'PATH=/usr/bin:/bin\n{commands}\npython3 -c "$@"'.replace("~/", f"{tmp_path}/")
-    run(tmp_path, "bash", "-ec", script, "bash", LIBRARY_PROGRAM, name, *store.urls())
+    run(tmp_path, "bash", "-ec", script, "bash", LIBRARY_PROGRAM, f"s-printed-{document}", *store.urls())
 
 
 @pytest.mark.parametrize("version", ["5.3.0", "6.4.0"])
