@@ -2,8 +2,8 @@
 check = declare_dependency(dependencies: check, link_args: '-Wl,--wrap=_mark_point',
   link_with: static_library('marks', 'unit/marks.c', build_by_default: false))
 
-# UndefinedBehaviorSanitizer's checks of pointers take a third of the time to compile. The product has them all; for
-# the tests' own code, AddressSanitizer's are enough.
+# UndefinedBehaviorSanitizer's checks of pointers are slow to compile. For the tests' own code, AddressSanitizer's
+# checks are enough.
 test_code_args = []
 if get_option('b_sanitize').contains('undefined')
   test_code_args = ['-fno-sanitize=null,alignment,object-size,pointer-overflow']

@@ -11,7 +11,7 @@ BACKGROUND gets what others leave, and WAITING half of one. `selection` names it
 import random
 
 from . import steps
-from .step import ASAN, RELEASE, Load, Step
+from .step import RELEASE, SANITIZERS, Load, Step
 from .steps import BACKGROUND, CASES, CHECK, LANGUAGES, PYTEST, SCENARIOS, SEEDS, WAITING, on
 
 # Real processes get a new seed each time, which their logs name.
@@ -23,7 +23,7 @@ TSAN_PROGRAMS = ["link", "shelf", "senders", "threads_test"]
 def full() -> list[Step]:
     """A job also runs the steps that its own need."""
     every = [
-        *steps.preparations(ASAN, RELEASE, sections="test test-full cluster clients"),
+        *steps.preparations(SANITIZERS, RELEASE, sections="test test-full cluster clients"),
         Step("install-web", CHECK, "tests/web/run --install", needs=("install",), load=WAITING),
         Step("install-s3", CHECK, "tests/install --s3", load=WAITING),
     ]
@@ -95,17 +95,18 @@ def threads() -> list[Step]:
 
 def sanitizers() -> list[Step]:
     return [
-        steps.wire("wire-asan-1", ASAN, "--ignore-glob '*/test_[m-z]*.py'", needs=("install-s3",)),
-        on(ASAN, "cluster-asan", SCENARIOS, f"tests/cluster/run --quick {SEED_AND_PORT}",
+        steps.wire("wire-asan-1", SANITIZERS, "--ignore-glob '*/test_[m-z]*.py'", needs=("install-s3",)),
+        on(SANITIZERS, "cluster-asan", SCENARIOS, f"tests/cluster/run --quick {SEED_AND_PORT}",
            selection=["node-killed", "grow", "erased"]),
-        on(ASAN, "upgrade-asan", SCENARIOS, "tests/upgrade/run --quick"),
-        on(ASAN, "example-asan", CASES, "tests/example --fraction 0.02"),
+        on(SANITIZERS, "upgrade-asan", SCENARIOS, "tests/upgrade/run --quick"),
+        on(SANITIZERS, "example-asan", CASES, "tests/example --fraction 0.02"),
     ]
 
 
 def sanitizers2() -> list[Step]:
     """One of these tests starts deploy/run, which uses the release build."""
-    return [steps.wire("wire-asan-2", ASAN, "--ignore-glob '*/test_[!m-z]*.py'", needs=("build-release", "install-s3"))]
+    return [steps.wire("wire-asan-2", SANITIZERS, "--ignore-glob '*/test_[!m-z]*.py'",
+                       needs=("build-release", "install-s3"))]
 
 
 def libraries() -> list[Step]:
@@ -171,11 +172,11 @@ def mutations() -> list[Step]:
 def units() -> list[Step]:
     return [
         steps.unit("unit-release", RELEASE),
-        steps.unit("unit-asan", ASAN),
+        steps.unit("unit-asan", SANITIZERS),
         Step("build-fuzz", CHECK, "tests/fuzz/run --build-only", needs=("install",)),
         Step("fuzz", CASES, "tests/fuzz/run --seconds 30", needs=("build-fuzz",)),
-        on(ASAN, "sim-asan", SEEDS, "tests/sim/run --verbose --seeds 30", load=BACKGROUND),
-        steps.fuzz_replay(),
+        on(SANITIZERS, "sim-asan", SEEDS, "tests/sim/run --verbose --seeds 30", load=BACKGROUND),
+        steps.fuzz_replay(SANITIZERS),
     ]
 
 

@@ -19,7 +19,7 @@ from dataclasses import replace
 from support.timing import GOAL_FACTOR
 
 from . import processes, results
-from .step import ASAN, ROOT, Load, Step, Test
+from .step import ASAN, ROOT, SANITIZERS, Load, Step, Test
 
 BACKGROUND_NICE = 10  # against a busy CPU, such a step gets a tenth of it
 # A background step may take so many times as long before it counts as hung.
@@ -172,10 +172,10 @@ def environment(step: Step, cpus: int) -> dict[str, str]:
     if step.build:
         env["SIERRADB_BUILD"] = step.build
         env["CSIM"] = os.path.join(step.build, "tests", "sim", "csim")
-    if step.build == ASAN:
+    if step.build in (ASAN, SANITIZERS):
         report = os.path.join(step.folder, "sanitizer")
         env["ASAN_OPTIONS"] = f"log_path={report}:detect_leaks=1:abort_on_error=0"
-        if not step.job:  # with the usual 256 MB, page faults take up to a third of a test's time
+        if step.build == ASAN:  # with the usual 256 MB, page faults take up to a third of a test's time
             env["ASAN_OPTIONS"] += ":quarantine_size_mb=16"
         env["UBSAN_OPTIONS"] = f"log_path={report}:print_stacktrace=1:halt_on_error=1"
     return env

@@ -9,7 +9,9 @@ from typing import NamedTuple
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 LOGS = os.path.join(ROOT, "build-logs")
 RELEASE = os.path.join(ROOT, "build")
+# Both builds have AddressSanitizer and UndefinedBehaviorSanitizer. The short run's lacks some checks: see tests/build.
 ASAN = os.path.join(ROOT, "build", "asan")
+SANITIZERS = os.path.join(ROOT, "build", "sanitizers")
 
 
 class Kind(enum.Enum):

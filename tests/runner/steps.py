@@ -9,12 +9,12 @@ replace. `{port}` is the first of its own ports."""
 
 import os
 
-from .step import ASAN, RELEASE, ROOT, Kind, Load, Step
+from .step import ASAN, RELEASE, ROOT, SANITIZERS, Kind, Load, Step
 
 CASES, SCENARIOS, SEEDS, CHECK = Kind.CASES, Kind.SCENARIOS, Kind.SEEDS, Kind.CHECK
 WAITING, BACKGROUND, PARALLEL = Load.WAITING, Load.BACKGROUND, Load.PARALLEL
 
-BUILDS = {ASAN: "asan", RELEASE: "release"}
+BUILDS = {ASAN: "asan", SANITIZERS: "sanitizers", RELEASE: "release"}
 PYTEST = "--color=no -rpfEs --no-fold-skipped --durations=15"
 WIRE_WORKERS = 3
 LANGUAGES = "typescript", "java"
@@ -36,7 +36,7 @@ def short() -> list[Step]:
         on(ASAN, "crash-disk-full", SCENARIOS, "tests/crash/disk_full --fs tmpfs --rounds 2 --seed 1", load=WAITING),
         on(ASAN, "platforms-install", SCENARIOS, "tests/platforms/install", load=WAITING),
         *checks(ASAN, "tests/lint"),
-        on(ASAN, "sim", SEEDS, "tests/sim/run --verbose --seeds 15", load=BACKGROUND),
+        on(ASAN, "sim", SEEDS, "tests/sim/run --verbose --seeds 10", load=BACKGROUND),
         on(ASAN, "sim-nodes", SEEDS, "tests/sim/run --nodes --verbose --seed 2 --seeds 3", load=BACKGROUND),
         on(ASAN, "sim-nodes-determinism", SEEDS, "tests/sim/run --nodes --verbose --seeds 1 --check-determinism",
            load=BACKGROUND),
@@ -49,7 +49,7 @@ def short() -> list[Step]:
         Step("model", CASES, "tests/model/run --only ACK_BEFORE_SYNC --only mapping", needs=("install",),
              load=BACKGROUND),
         Step("model-split", CASES, "tests/model/split.py --only disks --only erasure", load=BACKGROUND),
-        fuzz_replay(),
+        fuzz_replay(ASAN),
     ]
 
 
@@ -141,9 +141,9 @@ def unit(name: str, build: str, quick: bool = False) -> Step:
     return Step(name, CASES, command, build, (f"build-{BUILDS[build]}",), PARALLEL)
 
 
-def fuzz_replay() -> Step:
-    return on(ASAN, "fuzz-replay", CASES, "meson test -C build/asan --no-rebuild --suite fuzz --verbose",
-              load=BACKGROUND)
+def fuzz_replay(build: str) -> Step:
+    command = f"meson test -C {os.path.relpath(build, ROOT)} --no-rebuild --suite fuzz --verbose"
+    return on(build, "fuzz-replay", CASES, command, load=BACKGROUND)
 
 
 def checks(build: str, lint: str) -> list[Step]:

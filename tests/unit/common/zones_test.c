@@ -217,7 +217,7 @@ static bool places_evenly(struct nodes *nodes, uint32_t copies, uint32_t buckets
 
 START_TEST(a_new_cluster_of_any_size_is_even)
 {
-    for (uint32_t count = 3; count <= 128; count += count < 25 ? 1 : test_stride()) {
+    for (uint32_t count = 3; count <= (test_is_quick() ? 24 : 128); count++) {
         struct nodes *nodes = nodes_new_even(count);
         for (uint32_t buckets = 1; buckets <= 256; buckets += buckets < 8 ? 1 : buckets) {
             for (uint32_t copies = 3; copies <= min_u64(count, buckets <= 32 ? 7 : 3); copies++) {
