@@ -24,10 +24,10 @@ CLANG_FORMAT, CLANG_TIDY = (Path(sysconfig.get_path("platlib"), f"clang_{name}/d
 BIOME = ROOT / "clients/typescript/node_modules/.bin/biome"
 # Older files keep the layout that their authors gave them.
 FIRST_RELEASE = "1933a93"
-# All files of this commit have passed clang-tidy, which takes minutes for them. Without --full, it checks those that
-# differ from it. Move this on to a commit that has passed, when they have become many.
+# All C files of this commit have passed clang-format and clang-tidy, which takes minutes. Without --full, both check
+# only those that differ from it. Move this on to a commit that has passed, when they have become many.
 TIDY_PASSED = "c24326c6"
-TIDY_SETTINGS = {".clang-tidy", "tests/lint-requirements.txt"}
+TIDY_SETTINGS = {".clang-format", ".clang-tidy", "tests/lint-requirements.txt"}
 # The analyser gives up on a function after so many steps. Nearly all its time goes into the few functions whose ways
 # it can't follow to their end anyway. --full has the analyser's own number. Even so it takes six times as long as all
 # other checks, so without --full it looks only at files that are named.
@@ -88,16 +88,16 @@ def tidy(names: list[str], steps: int) -> Command:
             '-DSIERRADB_LIBEXEC_DIR=""', "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={steps}"]
 
 
-def commands(names: list[str], fix: bool, steps: int, passed: set[str]) -> list[Command]:
+def commands(names: list[str], fix: bool, steps: int) -> list[Command]:
     """The checks of some files of one kind."""
     layout: Command = [CLANG_FORMAT, *(["-i"] if fix else ["--dry-run", "--Werror", "--ferror-limit=1"]), *names]
     ruff: Command = [TOOLS / "ruff", "check", "--quiet", "--no-cache", "--isolated", "--output-format=concise",
                      "--line-length=120", "--target-version=py311", "--select=E,F,W,I,B", "--ignore=B905",
                      *(["--fix"] if fix else []), *names]
     match kind(names[0]):
-        case "c" | "h" if unchecked := [name for name in names if name not in passed]:
-            return [layout, tidy(unchecked, steps)]
-        case "c" | "h" | "js":
+        case "c" | "h":
+            return [layout, tidy(names, steps)]
+        case "js":
             return [layout]
         case "python":
             return [ruff]
@@ -162,12 +162,13 @@ def main() -> int:
     passed = set() if steps > 0 else passed_tidy()
     work: list[tuple[Callable[..., str], tuple[object, ...]]] = []
     names = [name for name in names if (ROOT / name).is_file() and kind(name)]
+    names = [name for name in names if name not in passed or kind(name) not in ("c", "h")]
     if options.javascript:
         names = [name for name in names if kind(name) == "js"]
         work.append((javascript, (names,)))
     for batch in batches([] if options.javascript else names):
         # The analyser follows every way through a function, which takes a second a file: tests do without.
-        checks = commands(batch, options.fix, 0 if batch[0].startswith("tests/") else steps, passed)
+        checks = commands(batch, options.fix, 0 if batch[0].startswith("tests/") else steps)
         work.append((problems, (" ".join(batch), checks)))
     typed = [name for name in names if not name.startswith("tests/") and kind(name) == "python"]
     if typed:
