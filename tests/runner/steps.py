@@ -36,7 +36,8 @@ def short() -> list[Step]:
         on(ASAN, "crash-disk-full", SCENARIOS, "tests/crash/disk_full --fs tmpfs --rounds 2 --seed 1", load=WAITING),
         on(ASAN, "platforms-install", SCENARIOS, "tests/platforms/install", load=WAITING),
         *checks(ASAN, "tests/lint"),
-        on(ASAN, "sim", SEEDS, "tests/sim/run --verbose --seeds 10", load=BACKGROUND),
+        # Seed 9 takes longer than the other first 25 together, so only --full runs it.
+        on(ASAN, "sim", SEEDS, "tests/sim/run --verbose --seed 10 --seeds 15", load=BACKGROUND),
         on(ASAN, "sim-nodes", SEEDS, "tests/sim/run --nodes --verbose --seed 2 --seeds 3", load=BACKGROUND),
         on(ASAN, "sim-nodes-determinism", SEEDS, "tests/sim/run --nodes --verbose --seeds 1 --check-determinism",
            load=BACKGROUND),
@@ -44,7 +45,7 @@ def short() -> list[Step]:
         on(ASAN, "sim-split", SEEDS, "tests/sim/run --nodes --verbose --with split --seed 2001 --seeds 1",
            load=BACKGROUND),
         on(ASAN, "sim-archive", SEEDS, "tests/sim/run --archive --verbose --seeds 8", load=BACKGROUND),
-        on(ASAN, "sim-determinism", SEEDS, "tests/sim/run --verbose --seed 16 --seeds 5 --check-determinism",
+        on(ASAN, "sim-determinism", SEEDS, "tests/sim/run --verbose --seeds 7 --check-determinism",
            load=BACKGROUND),
         Step("model", CASES, "tests/model/run --only ACK_BEFORE_SYNC --only mapping", needs=("install",),
              load=BACKGROUND),
