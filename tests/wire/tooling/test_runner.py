@@ -22,6 +22,7 @@ from runner import jobs, main, results
 from runner import step as steps
 from runner.lanes import Lanes
 from runner.step import Kind, Load, Step
+from runner.steps import goals, libraries, short
 from support.node import wait_for
 from support.timing import DEADLINE_S, GOAL_FACTOR
 
@@ -165,6 +166,18 @@ def test_a_job_runs_its_steps_and_what_they_need(run):
     assert every[2].goal_factor == main.HANG_FACTOR
     with pytest.raises(SystemExit, match="the job crash has no step other"):
         run(["--job", "crash", "--only", "other"], *every)
+
+
+@pytest.mark.parametrize("mode", [short, libraries, goals, jobs.full])
+def test_steps_name_only_files_and_steps_that_exist(mode):
+    """Most steps run only at night, so this is the first to notice a file that has moved. No shell runs a step's
+    command, so a pattern is no file either. Two steps of one name would share their log."""
+    every = mode()
+    names = [step.name for step in every]
+    words = {word for step in every for word in shlex.split(step.command)}
+    assert [word for word in words if word.startswith("tests/") and not Path(steps.ROOT, word).exists()] == []
+    assert {need for step in every for need in step.needs} <= set(names)
+    assert len(names) == len(set(names))
 
 
 def test_the_workflow_runs_every_job_and_a_release_waits_for_it():
