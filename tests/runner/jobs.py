@@ -57,7 +57,8 @@ def endurance() -> list[Step]:
 
 def crash() -> list[Step]:
     return [
-        on(RELEASE, "upgrade", SCENARIOS, f"tests/upgrade/run {SEED}"),
+        # In a fresh clone, this step first builds every released version.
+        on(RELEASE, "upgrade", SCENARIOS, f"tests/upgrade/run {SEED}", minutes=120),
         on(RELEASE, "crash-kills", SCENARIOS, f"tests/crash/run --cycles 200 {SEED}"),
         on(RELEASE, "crash-restart", SCENARIOS, "tests/crash/restart"),
         on(RELEASE, "crash-netds", SCENARIOS, "tests/crash/netds restart"),
