@@ -48,9 +48,10 @@ enum archive_task_kind {
 /* Who answers at the address of a member. */
 enum presence {
     PRESENCE_SILENT,
-    PRESENCE_EMPTY,    /* a node with the cluster's secret that has no events */
-    PRESENCE_RUNS,     /* any other node with that secret */
-    PRESENCE_STRANGER, /* somebody who refuses the secret */
+    PRESENCE_WAITS,        /* a node with the cluster's secret that waits to join */
+    PRESENCE_RUNS,         /* any other node with that secret */
+    PRESENCE_STRANGER,     /* somebody who refuses the secret */
+    PRESENCE_EMPTY_MEMBER, /* a member that had no events at its last report */
 };
 
 /* Refusals of reload_req that pass by themselves. */

@@ -289,7 +289,8 @@ static void set_removed(struct cluster *cluster, uint64_t node, bool removed, st
 /* --- Nodes that join --- */
 
 /* Replies to a node that asks to join. `directory` is the id of its data directory, or 0 if it only
- * asks who is here. A reply with `again` tells it to ask again later. */
+ * asks who is here. A reply with `again` tells it to ask again later. Every reply has the
+ * `bucket_count`, by which join_probe tells a member from a node that waits to join. */
 void changes_on_join(void *ctx, const struct msg_join_req *request, const char *ip,
                      struct buf *answer)
 {
@@ -298,7 +299,8 @@ void changes_on_join(void *ctx, const struct msg_join_req *request, const char *
     struct buf why = {0};
     struct buf nodes = {0};
     struct roster_entry entry = {0};
-    struct msg_join_reply reply = {.again = request->directory == 0};
+    struct msg_join_reply reply = {.again = request->directory == 0,
+                                   .bucket_count = config->bucket.count};
     if (reply.again)
         buf_printf(&why, "it only asks who is here");
     else if (!read_entry(request, ip, &entry))

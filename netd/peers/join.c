@@ -39,6 +39,7 @@ struct asking {
     struct buf why;
     bool is_answered;    /* a node of the cluster has replied in this round */
     uint64_t empty_node; /* the field of that name in the last reply */
+    bool is_member;      /* that reply has a bucket_count, which a waiting node doesn't send */
 };
 
 static enum outcome ask_all(struct asking *asking);
@@ -86,7 +87,7 @@ enum presence join_probe(const struct config *config, const struct config_peer *
     if (asking.empty_node == 0)
         return PRESENCE_RUNS;
     *ret_node = asking.empty_node - 1;
-    return PRESENCE_EMPTY;
+    return asking.is_member ? PRESENCE_EMPTY_MEMBER : PRESENCE_WAITS;
 }
 
 /* A single node may have no secret. Its probes use one that is too short for any cluster, and so
@@ -232,6 +233,7 @@ static enum outcome judge(struct asking *asking)
     }
     asking->is_answered = true;
     asking->empty_node = msg.u.join_reply.empty_node;
+    asking->is_member = msg.u.join_reply.bucket_count != 0;
     if (!msg.u.join_reply.again)
         return DECIDED;
     buf_append_span(&asking->why, msg.u.join_reply.refusal);

@@ -14,7 +14,7 @@
 void join_ask(const struct config *config, const struct log *log, struct msg_join_req request,
               struct buf *reply);
 /* Asks once who is at this address, with a request that no version takes for a join. It writes
- * *ret_node only for PRESENCE_EMPTY. */
+ * *ret_node only for PRESENCE_WAITS and PRESENCE_EMPTY_MEMBER. */
 enum presence join_probe(const struct config *config, const struct config_peer *peer,
                          uint64_t *ret_node);
 

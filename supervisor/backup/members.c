@@ -325,8 +325,9 @@ static bool judge_answers(struct check *check)
     struct rec_presence presence;
     for (struct span list = buf_span(&check->presences);
          rec_next_presence(&list, &presence) == ERR_OK;) {
-        if (presence.answer != PRESENCE_EMPTY || presence.node >= NODE_COUNT_MAX ||
-            !counts(check, &presence))
+        const bool is_empty =
+            presence.answer == PRESENCE_WAITS || presence.answer == PRESENCE_EMPTY_MEMBER;
+        if (!is_empty || presence.node >= NODE_COUNT_MAX || !counts(check, &presence))
             continue;
         check->is_empty[presence.node] = true;
         check->members->replaces |= check->is_needed[presence.node];

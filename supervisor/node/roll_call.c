@@ -64,8 +64,10 @@ enum err roll_call_check_peer(struct node *node, struct buf *error)
     const struct msg_reload_req request = {.roll_call = 1, .members = buf_span(&members)};
     while (!roll_call_poll(node, &request, &presences))
         uv_run(&node->loop, UV_RUN_DEFAULT);
+    /* A member without events counts, too. It may hold no replica, or have just received one. */
     const bool runs =
-        rec_next_presence(&presences, &presence) == ERR_OK && presence.answer == PRESENCE_RUNS;
+        rec_next_presence(&presences, &presence) == ERR_OK &&
+        (presence.answer == PRESENCE_RUNS || presence.answer == PRESENCE_EMPTY_MEMBER);
     if (runs)
         buf_printf(error,
                    "a node of the cluster runs at %.*s, but with the index 0 and one entry in "

@@ -10,5 +10,5 @@
 bool roll_call_poll(struct node *node, const struct msg_reload_req *request,
                     struct span *ret_presences);
 /* Before anything else runs. ERR_CONFIG: this empty node would begin a store of its own, although
- * its only peer is a node with data. */
+ * its only peer is a member of a cluster. */
 enum err roll_call_check_peer(struct node *node, struct buf *error) MUST_CHECK;

@@ -219,6 +219,21 @@ def test_node_0_with_one_peer_begins_no_second_store(make):
     assert first.log_text().count("would begin") == 2 and not Path(first.dir, "meta.json").exists()
 
 
+def test_node_0_starts_beside_a_waiting_peer_but_not_beside_an_empty_member(make):
+    """That a member has no events says nothing about the other members."""
+    first = make({"archive.url": ""})
+    second = make({"archive.url": "", "node.index": 1, "network.peers": first.config["network.cluster_address"]})
+    first.config["network.peers"] = second.config["network.cluster_address"]
+    second.start(wait=False)
+    wait_for("the waiting node", lambda: "cluster.join_waits" in second.log_text())
+    first.start().cli("cluster", "add", "-d", first.dir)
+    wait_voters([first, second.wait_ready()])
+    first.kill()
+    shutil.rmtree(first.dir)
+    with pytest.raises(StartError, match="would begin a second store"):
+        first.start()
+
+
 @pytest.mark.slow
 def test_silent_members_must_be_named_and_are_then_missed(three):
     first, second, third = three
