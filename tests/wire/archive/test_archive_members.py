@@ -108,7 +108,8 @@ def grow(make, nodes, count, more=None):
         joins = {"node.index": index, "network.peers": seed.config["network.cluster_address"]}
         nodes.append(make(joins | (more or {})).start(wait=False))
     wait_voters(nodes)
-    wait_archived(seed)
+    if seed.config["archive.url"]:
+        wait_archived(seed)
     return nodes
 
 
@@ -232,6 +233,46 @@ def test_node_0_starts_beside_a_waiting_peer_but_not_beside_an_empty_member(make
     shutil.rmtree(first.dir)
     with pytest.raises(StartError, match="would begin a second store"):
         first.start()
+
+
+@pytest.mark.slow
+def test_node_0_does_not_start_beside_a_member_without_replicas(make):
+    one_bucket = {"archive.url": "", "bucket.count": 1}
+    first, *others = grow(make, [make(one_bucket).start()], 5, one_bucket)
+    (bucket,) = report(first)["buckets"]
+    holders = {replica["node"] for replica in bucket["replicas"]}
+    peer = next(node for node in others if node.config["node.index"] not in holders)
+    assert length(peer) == 1
+    first.kill()
+    shutil.rmtree(first.dir)
+    first.config["network.peers"] = peer.config["network.cluster_address"]
+    with pytest.raises(StartError, match="would begin a second store"):
+        first.start()
+
+
+@pytest.mark.slow
+def test_members_without_events_do_not_hinder_a_restore(three, url):
+    """After the loss of all data, the cluster was first set up again, empty and without its archive."""
+    first, *others = three
+    for node in three:
+        node.kill()
+        shutil.rmtree(node.dir)
+        node.config["archive.url"] = ""
+    first.start().cli("cluster", "add", "-d", first.dir)
+    for node in others:
+        node.start(wait=False)
+    wait_voters(three)
+
+    for node in three:
+        node.config["archive.url"] = url
+    start_empty(first)
+    assert "restored 1 events" in restore(first).stdout
+    for node in others:
+        node.kill()
+        shutil.rmtree(node.dir)
+        node.start(wait=False)
+    wait_voters(three)
+    assert [length(node) for node in three] == [1, 1, 1]
 
 
 @pytest.mark.slow
