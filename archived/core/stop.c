@@ -26,7 +26,7 @@
 /* The voters of one bucket. */
 struct voters {
     unsigned all, alive, staying;
-    bool leader_ships; /* Also true if the bucket has no leader. */
+    bool leader_ships; /* Also true if the bucket has no leader, or its note hasn't arrived. */
 };
 
 static void look_at_cluster(struct stop *stop, const struct stop_facts *facts);
@@ -106,7 +106,7 @@ static struct voters count_voters(const struct msg_cluster_reply *cluster, uint3
         voters.all++;
         voters.alive += node.alive;
         voters.staying += node.alive && node.node != cluster->node && note.stop.len == 0;
-        voters.leader_ships &= !replica.leads || note.archives;
+        voters.leader_ships &= !replica.leads || node.note.len == 0 || note.archives;
     }
     return voters;
 }

@@ -74,6 +74,7 @@ struct split {
     struct split_call round;
     struct split_call command;
     struct msg_change_req request; /* the operator's; its req_id is 0 if there is none */
+    uint64_t request_ms;           /* when it arrived */
 };
 
 /* The combined progress of the open plan's nodes. */

@@ -1,7 +1,8 @@
 /* Serves `sierradb cluster buckets`, which splits the store's buckets (the parents) into more of
  * them (the children). Any node's netd does that, for one request at a time:
  *
- * 1. It checks the count, the members, their archive settings and their free disk space.
+ * 1. It checks the count, the members, their archive settings and their free disk space. The last
+ *    two are in each node's *note*. It waits for that of a node whose netd has just started.
  * 2. It begins the cluster's membership list, and raises the data format. Both prevent a downgrade,
  *    so they follow all checks. Until the nodes have raised theirs, each tick repeats the request.
  * 3. It has bucket 0 commit the plan, which names each child's nodes, and then answers.
@@ -18,6 +19,8 @@
 #include "proto/archive.h"
 
 #define COMMIT_MS 15000U
+/* The wait for a note is bounded, since a supervisor may hang, and an old version sends none. */
+#define NOTES_MS 5000U
 /* A child needs so many tenths of its share of the log, for its indexes and merges too. Sorted runs
  * that hold the events need more. */
 #define SPACE_TENTHS           15U
@@ -25,6 +28,7 @@
 
 static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why);
 static void check_nodes(const struct cluster_view *view, struct buf *why);
+static bool awaits_note(const struct cluster *cluster, const struct cluster_view *view);
 static void check_archives(const struct cluster *cluster, const struct cluster_view *view,
                            struct buf *why);
 static void check_replicas(struct cluster *cluster, const struct cluster_view *view,
@@ -45,6 +49,7 @@ void split_on_request(struct cluster *cluster, const struct msg_change_req *requ
         return;
     }
     split->request = *request;
+    split->request_ms = netd_env_ms(cluster->config.env);
     split->command.cluster = cluster;
     split->command.call.done = on_committed;
     split_retry_request(cluster);
@@ -79,7 +84,7 @@ void split_retry_request(struct cluster *cluster)
     buf_release(&why);
 }
 
-/* If this returns false without a reason, the nodes are still raising their format. */
+/* If this returns false without a reason, it waits for a note, or for the nodes' new format. */
 static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why)
 {
     const struct config *config = cluster->config.config;
@@ -93,6 +98,10 @@ static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *wh
         buf_printf(why, "this node hasn't reached its cluster yet");
     else
         check_nodes(&view, why);
+    if (why->len == 0 && awaits_note(cluster, &view)) {
+        view_release(&view);
+        return false;
+    }
     if (why->len == 0)
         check_archives(cluster, &view, why);
     if (why->len == 0)
@@ -129,6 +138,17 @@ static void check_nodes(const struct cluster_view *view, struct buf *why)
         if (view->buckets[i].leader == VIEW_NONE)
             buf_printf(why, "bucket %u has no leader: see sierradb cluster status", i);
     }
+}
+
+static bool awaits_note(const struct cluster *cluster, const struct cluster_view *view)
+{
+    if (netd_env_ms(cluster->config.env) - cluster->split.request_ms >= NOTES_MS)
+        return false;
+    for (uint32_t node = 0; node < view->node_count; node++) {
+        if (view_shows(view, node) && view->nodes[node].alive && view->nodes[node].note.len == 0)
+            return true;
+    }
+    return false;
 }
 
 /* A child is uploaded by the node that copies it from its parent, and that may be any node. */

@@ -26,6 +26,7 @@
 /* The interval at which a netd that polls, instead of sleeping, looks for events. */
 #define POLL_NS (10 * US)
 
+static void tell_note(struct process *process);
 static void empty_disk(struct machine *machine);
 static void log_line(void *ctx, enum log_level level, const char *line);
 static void power_on(void *ctx, uint64_t unused);
@@ -220,11 +221,22 @@ static void start_netd(void *ctx, uint64_t unused)
     ASSERT(netd_init(&process->netd, &around, &process->config, &args) == ERR_OK);
     PLANT(&process->netd.services, world->options.plant);
     PLANT(&process->config, world->options.plant);
+    tell_note(process);
     staging_on_netd(machine);
     for (uint32_t i = 0; i < machine_slots(machine); i++)
         replica_on_netd(machine_replica(machine, i));
     sched_after(&world->sched, NETD_TICK_MS * MS, on_tick, process, 0);
     process_wake(process);
+}
+
+/* A split waits for each supervisor's note. This one names no archive and no size of the disk. */
+static void tell_note(struct process *process)
+{
+    struct buf note = {0};
+    rec_pack_archive_note(&note, &(struct rec_archive_note){0});
+    cluster_set_note(process->netd.services.cluster,
+                     &(struct msg_node_note){.note = buf_span(&note)});
+    buf_release(&note);
 }
 
 void machine_kill_netd(struct machine *machine, uint64_t down_ns)

@@ -13,7 +13,8 @@
  * event in the node's own logs, and `wanted_position` is a stopping peer's target. A peer's
  * `shipped` is the cut that it has archived, and its `erased_idx` the log index up to which it has
  * compacted erased content. It is blocked if the archive has another history, and split if the
- * nodes use different storages or keys. A leader of NODES means none. */
+ * nodes use different storages or keys. It has no note just after its start. A leader of NODES
+ * means none. */
 #include "archived/core/rounds.h"
 #include "tests/unit/run.h"
 
@@ -21,7 +22,7 @@
 #define INTERVAL_MS 3600000
 
 struct peer {
-    bool is_gone, is_stopping, is_learner, has_no_archive, is_blocked, is_split;
+    bool is_gone, is_stopping, is_learner, has_no_note, has_no_archive, is_blocked, is_split;
     uint64_t erased_idx;
     uint64_t shipped, stop_cut; /* the positions in the node's note; 0 means none */
 };
@@ -90,6 +91,8 @@ static void pack_node(const struct peer *peer, unsigned number, struct buf *node
                                                             .checks = buf_span(&checks),
                                                             .buckets = buf_span(&buckets),
                                                             .stop = buf_span(&stop)});
+    if (peer->has_no_note)
+        buf_release(&note);
     rec_pack_report_node(nodes, &(struct rec_report_node){.node = number,
                                                           .alive = !peer->is_gone,
                                                           .note = buf_span(&note)});
@@ -259,7 +262,8 @@ START_TEST(the_last_node_goes_by_the_notes_of_those_before_it)
 END_TEST
 
 /* Node 2 has no vote, so node 1's loss ends the quorum, and node 0's stop ends the store. The last
- * row is the control: a node that doesn't lead needn't archive, so the stop waits. */
+ * two rows are controls in which the stop waits: a node that doesn't lead needn't archive, and a
+ * leader's note may still come. */
 START_TEST(a_stop_does_not_wait_for_a_cut_that_cannot_come)
 {
     struct bench bench;
@@ -272,7 +276,8 @@ START_TEST(a_stop_does_not_wait_for_a_cut_that_cannot_come)
                 {&bench.nodes[1].has_no_archive, STOP_OBSTACLE_LEADER, 90},
                 {&bench.nodes[1].is_blocked, STOP_OBSTACLE_LEADER, 90},
                 {&bench.nodes[1].is_split, STOP_OBSTACLE_LEADER, 0},
-                {&bench.nodes[0].has_no_archive, STOP_OBSTACLE_NONE, 90}};
+                {&bench.nodes[0].has_no_archive, STOP_OBSTACLE_NONE, 90},
+                {&bench.nodes[1].has_no_note, STOP_OBSTACLE_NONE, 0}};
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         const struct rec_archive_stop *status = &bench.rounds.stop.status;
         begin(&bench, 1);

@@ -463,3 +463,16 @@ def test_all_nodes_need_the_archive(make):
     wait_whole(nodes)
     said = cli(nodes[2], "cluster", "buckets", 4, check=False).stderr
     assert "node 0 has archive.url, but node 2 reports none" in said
+
+    # A node that has just started hasn't reported its archive yet, which must not count as having none.
+    def is_refused_after_restart(restarts):
+        is_up = nodes[0].log_text().count("peer.up node=1") > restarts
+        said = cli(nodes[0], "cluster", "buckets", 4, check=False).stderr
+        assert "node 1 reports none" not in said
+        return is_up and "node 2 reports none" in said
+
+    for _ in range(4):
+        restarts = nodes[0].log_text().count("peer.up node=1")
+        nodes[1].kill()
+        nodes[1].start(wait=False)
+        wait_for("the refusal", lambda restarts=restarts: is_refused_after_restart(restarts))
