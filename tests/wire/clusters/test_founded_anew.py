@@ -79,6 +79,7 @@ def test_a_log_that_was_founded_anew_stands_still_and_the_real_one_goes_on(
     wait_for("status names both nodes", outcome, every=0.05)
     assert "stop node 1, move buckets/00000 out of its data directory" in str(report(later[0])["problems"])
     for node in first + later:
+        node.wait_ready()
         wait_for("it has the real events", lambda n=node: ask(n, "XLEN", "order-17") == 1, every=0.05)
         append(node, "order-18")
         assert ask(node, "XLEN", "unaware") == 0
@@ -91,4 +92,5 @@ def test_a_log_that_was_founded_anew_stands_still_and_the_real_one_goes_on(
         node.start(wait=False)
     wait_for("nothing is wrong", lambda: report(later[0])["state"] == "ok", every=0.05)
     assert not [node for node in later if "log.other_history" in node.log_text()]
+    first[0].wait_ready()  # The cluster is in order without the removed nodes, which may still be starting.
     wait_for("the events are there", lambda: ask(first[0], "XLEN", "order-17") == 1, every=0.05)

@@ -32,6 +32,8 @@ def append_to_both(node):
         for stream in STREAMS:
             client.ok("XADD", stream, "*", "event_name", "Measured")
         client.ok("XCFGSET", "own-1", "MAXAGE", 30 * DAY_S)
+        # A bucket notes the time of a commit just after its reply. Its next reply shows that the clocks may move.
+        assert client.cmd("EAPPEND", "own-1", "Refused", "EXPECTED_VERSION", "empty").code == "WRONGVER"
 
 
 def lengths(node):
