@@ -157,8 +157,16 @@ static void check_archives(const struct cluster *cluster, const struct cluster_v
 {
     const bool archives = cluster->config.config->archive.url[0] != '\0';
     for (uint32_t node = 0; node < view->node_count && why->len == 0; node++) {
-        if (node != cluster->self && view_shows(view, node) && view->nodes[node].removed == 0 &&
-            archive_note_of(view->nodes[node].note).archives != archives)
+        const struct span note = view->nodes[node].note;
+        if (node == cluster->self || !view_shows(view, node) || view->nodes[node].removed != 0 ||
+            archive_note_of(note).archives == archives)
+            continue;
+        if (note.len == 0)
+            buf_printf(why,
+                       "node %u hasn't reported whether it has archive.url: check that it answers "
+                       "`sierradb status`, and try again",
+                       node);
+        else
             buf_printf(why,
                        "node %u has archive.url, but node %u reports none: set it on all nodes",
                        archives ? cluster->self : node, archives ? node : cluster->self);
