@@ -76,17 +76,18 @@ bool split_check_count(uint64_t children, uint32_t parents, uint32_t partition_c
         most /= 2;
     if (is_power_of_two(children) && children > parents && children <= most)
         return true;
+    const char *plural = parents == 1 ? "" : "s";
     if (most <= parents)
         buf_printf(why,
-                   "the store has %" PRIu32 " buckets, which is the most for its %" PRIu32
-                   " partitions, and partitions can't be split",
-                   parents, partition_count);
+                   "the store has %" PRIu32 " bucket%s, which is the most for its %" PRIu32
+                   " partition%s, and partitions can't be split",
+                   parents, plural, partition_count, plural);
     else
         buf_printf(why,
                    "expected a power of two from %" PRIu32 " to %" PRIu32 ", got %" PRIu64
-                   ": the store has %" PRIu32 " buckets and %" PRIu32
+                   ": the store has %" PRIu32 " bucket%s and %" PRIu32
                    " partitions, and one step multiplies the buckets by %u at most",
-                   2 * parents, most, children, parents, partition_count, SPLIT_FACTOR_MAX);
+                   2 * parents, most, children, parents, plural, partition_count, SPLIT_FACTOR_MAX);
     return false;
 }
 
