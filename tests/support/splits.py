@@ -56,10 +56,20 @@ def split_of(node: Node) -> dict[str, Any]:
     return json.loads(done.stdout or "{}").get("split", {})
 
 
-def wait_until_held(node: Node, children: int) -> None:
-    """Waits until all staged replicas of a single node, except the gate's, have begun their logs."""
+def wait_until_held(node: Node, children: int, command: subprocess.Popen[str] | None = None) -> None:
+    """Waits until all staged replicas of a single node, except the gate's, have begun their logs.
+
+    It fails at once, with the command's output, if the command that asks for the split ends before that."""
     others = sorted(set(range(children)) - {1})
-    wait_for("staged logs", lambda: sorted(meta_of(node).get("split", {}).get("next", {}).get("logs", [])) == others)
+
+    def is_held() -> bool:
+        has_ended = command is not None and command.poll() is not None
+        if sorted(meta_of(node).get("split", {}).get("next", {}).get("logs", [])) == others:
+            return True
+        assert not (command and has_ended), f"the command ended with {command.returncode}: {command.communicate()}"
+        return False
+
+    wait_for("staged logs", is_held)
 
 
 def wait_until_clean(node: Node) -> None:
@@ -81,7 +91,7 @@ def splitting(node: Node, count: int, *args: str) -> Iterator[subprocess.Popen[s
         words, env=node.environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     ) as command:
         try:
-            wait_until_held(node, count)
+            wait_until_held(node, count, command)
             yield command
         finally:
             command.kill()

@@ -11,6 +11,7 @@ import re
 import shutil
 import signal
 import subprocess
+import time
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -20,10 +21,11 @@ from shared.metrics import metrics_of
 from shared.terminal import Terminal
 from support.cluster import waited
 from support.growth import GrowingCluster
-from support.node import StartError, wait_for
+from support.node import StartError, build_dir, wait_for
 from support.ordered import append, read_all, shop
 from support.splits import Gate, meta_of, split_of, splitting, wait_until_clean, wait_until_held
 from support.timing import DEADLINE_S
+from support.wrapper import wrapped_build
 
 ONE = SMALL_SEGMENTS | {"bucket.count": 1}
 needs_strace = pytest.mark.skipif(shutil.which("strace") is None, reason="needs strace")
@@ -128,6 +130,12 @@ def test_a_count_that_cannot_follow_is_refused_and_changes_nothing(node, count):
     assert split_of(node) == {}
 
 
+@pytest.mark.parametrize(("partitions", "text"), [(32, "1 bucket and 32 partitions,"), (1, "for its 1 partition,")])
+def test_a_refused_count_describes_a_store_of_one_bucket(start, partitions, text):
+    node = start(ONE | {"partition.count": partitions})
+    assert text in buckets(node, 3, check=False).stderr
+
+
 def test_there_is_nothing_to_cancel_without_a_plan(node):
     done = buckets(node, "--cancel", check=False)
     assert (done.returncode, done.stdout) == (1, "")
@@ -140,6 +148,35 @@ def test_a_directory_called_next_is_left_alone(start):
     own.mkdir(parents=True)
     check_cancelled(node, buckets(node, 2, check=False), "`next` in its data directory is in the way")
     assert own.exists()
+
+
+def test_a_node_whose_supervisor_hangs_is_awaited_and_then_named(start, next_port, tmp_path):
+    """A netd learns from its supervisor whether the node has an archive, and node 1's is frozen before it tells."""
+    hangs = tmp_path / "hangs"
+    script = f'[ -e "{hangs}" ] && kill -STOP $PPID\nexec "$REAL" "$@"'
+    nodes = new_nodes(start, next_port, 3, 3)
+    nodes[1].build = wrapped_build(build_dir(), str(tmp_path / "build"), None, script)
+    for node in nodes:
+        node.config["archive.url"] = tmp_path / "archive"
+    start_all(nodes)
+    hangs.touch()
+    ups = nodes[0].log_text().count("peer.up node=1")
+    nodes[1].kill_child("netd")
+    wait_for("the new netd", lambda: nodes[0].log_text().count("peer.up node=1") > ups)
+
+    def refusal():
+        began = time.monotonic()
+        said = buckets(nodes[0], 2, check=False).stderr
+        return "has no leader" not in said and "unreachable" not in said and (said, time.monotonic() - began)
+
+    said, waited_s = wait_for("a refusal that outlasts the election", refusal, every=0.1)
+    assert said.startswith("sierradb: node 1 hasn't reported whether it has archive.url")
+    assert waited_s > 4.9
+    assert split_of(nodes[0]) == {}
+    hangs.unlink()
+    os.kill(nodes[1].pid, signal.SIGCONT)
+    waited(nodes[1])
+    buckets(nodes[0], 2)
 
 
 @pytest.mark.slow
