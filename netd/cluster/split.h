@@ -75,6 +75,7 @@ struct split {
     struct split_call command;
     struct msg_change_req request; /* the operator's; its req_id is 0 if there is none */
     uint64_t request_ms;           /* when it arrived */
+    bool is_checked;               /* the members have passed its checks */
 };
 
 /* The combined progress of the open plan's nodes. */

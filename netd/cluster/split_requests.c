@@ -19,6 +19,8 @@
 #include "proto/archive.h"
 
 #define COMMIT_MS 15000U
+/* So long after its arrival, a request that couldn't reach bucket 0 is still sent again. */
+#define RESEND_MS 10000U
 /* The wait for a note is bounded, since a supervisor may hang, and an old version sends none. */
 #define NOTES_MS 5000U
 /* A child needs so many tenths of its share of the log, for its indexes and merges too. Sorted runs
@@ -27,6 +29,7 @@
 #define SPACE_WITH_RUNS_TENTHS 24U
 
 static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why);
+static bool check_members(struct cluster *cluster, uint32_t children, struct buf *why);
 static void check_nodes(const struct cluster_view *view, struct buf *why);
 static bool awaits_note(const struct cluster *cluster, const struct cluster_view *view);
 static void check_archives(const struct cluster *cluster, const struct cluster_view *view,
@@ -39,6 +42,7 @@ static struct placement *place(const struct cluster *cluster, uint32_t children)
 static uint64_t estimate_child(struct cluster *cluster, uint32_t children);
 static uint64_t largest_log(struct cluster *cluster);
 static void on_committed(struct call *call, const struct msg *reply);
+static uint64_t waited_ms(const struct cluster *cluster);
 static void answer(struct cluster *cluster, uint64_t req_id, struct span refusal);
 
 void split_on_request(struct cluster *cluster, const struct msg_change_req *request)
@@ -50,6 +54,7 @@ void split_on_request(struct cluster *cluster, const struct msg_change_req *requ
     }
     split->request = *request;
     split->request_ms = netd_env_ms(cluster->config.env);
+    split->is_checked = false;
     split->command.cluster = cluster;
     split->command.call.done = on_committed;
     split_retry_request(cluster);
@@ -84,35 +89,42 @@ void split_retry_request(struct cluster *cluster)
     buf_release(&why);
 }
 
-/* If this returns false without a reason, it waits for a note, or for the nodes' new format. */
+/* If this returns false without a reason, it waits for a note, or for the nodes' new format. The
+ * members are checked only until they pass. The next steps disturb them for a moment: with one
+ * replica per bucket, a first list ends the sessions between the nodes. */
 static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why)
 {
     const struct config *config = cluster->config.config;
+    struct split *split = &cluster->split;
     if (!split_check_count(children, cluster->bucket_count, config->partition.count, why))
         return false;
+    split->is_checked = split->is_checked || check_members(cluster, (uint32_t)children, why);
+    const uint64_t now_ms = netd_env_ms(cluster->config.env);
+    /* The list begins before the format rises. Otherwise it would have even placement at once, and
+     * the parents would move. */
+    return split->is_checked &&
+           formats_are_known(cluster->config.formats, DATA_FORMAT_SPLIT, why) &&
+           (cluster->peers == NULL || changes_begin_list(cluster, why)) &&
+           formats_ask(cluster->config.formats, DATA_FORMAT_SPLIT, now_ms, why) == FORMAT_READY;
+}
+
+static bool check_members(struct cluster *cluster, uint32_t children, struct buf *why)
+{
     struct cluster_view view;
     cluster_get_view(cluster, &view);
-    if (config->bucket.ids_count > 0)
+    if (cluster->config.config->bucket.ids_count > 0)
         buf_printf(why, "this node runs only the buckets of bucket.ids: leave the key out");
     else if (cluster_generation(cluster) == GENERATION_NONE)
         buf_printf(why, "this node hasn't reached its cluster yet");
     else
         check_nodes(&view, why);
-    if (why->len == 0 && awaits_note(cluster, &view)) {
-        view_release(&view);
-        return false;
-    }
-    if (why->len == 0)
+    const bool has_notes = !awaits_note(cluster, &view);
+    if (why->len == 0 && has_notes)
         check_archives(cluster, &view, why);
-    if (why->len == 0)
-        check_replicas(cluster, &view, (uint32_t)children, why);
+    if (why->len == 0 && has_notes)
+        check_replicas(cluster, &view, children, why);
     view_release(&view);
-    const uint64_t now_ms = netd_env_ms(cluster->config.env);
-    /* The list begins before the format rises. Otherwise it would have even placement at once, and
-     * the parents would move. */
-    return why->len == 0 && formats_are_known(cluster->config.formats, DATA_FORMAT_SPLIT, why) &&
-           (cluster->peers == NULL || changes_begin_list(cluster, why)) &&
-           formats_ask(cluster->config.formats, DATA_FORMAT_SPLIT, now_ms, why) == FORMAT_READY;
+    return why->len == 0 && has_notes;
 }
 
 static void check_nodes(const struct cluster_view *view, struct buf *why)
@@ -142,7 +154,7 @@ static void check_nodes(const struct cluster_view *view, struct buf *why)
 
 static bool awaits_note(const struct cluster *cluster, const struct cluster_view *view)
 {
-    if (netd_env_ms(cluster->config.env) - cluster->split.request_ms >= NOTES_MS)
+    if (waited_ms(cluster) >= NOTES_MS)
         return false;
     for (uint32_t node = 0; node < view->node_count; node++) {
         if (view_shows(view, node) && view->nodes[node].alive && view->nodes[node].note.len == 0)
@@ -289,12 +301,21 @@ static uint64_t largest_log(struct cluster *cluster)
     return bytes;
 }
 
+/* ERR_DOWN says that nothing was stored, so the next tick may repeat the request. */
 static void on_committed(struct call *call, const struct msg *reply)
 {
     struct split_call *own = (struct split_call *)call;
+    const bool has_failed = reply->tag == TAG_fail_reply;
     own->is_running = false;
+    if (has_failed && reply->u.fail_reply.error == ERR_DOWN && waited_ms(own->cluster) < RESEND_MS)
+        return;
     answer(own->cluster, own->cluster->split.request.req_id,
-           reply->tag == TAG_fail_reply ? reply->u.fail_reply.text : (struct span){0});
+           has_failed ? reply->u.fail_reply.text : (struct span){0});
+}
+
+static uint64_t waited_ms(const struct cluster *cluster)
+{
+    return netd_env_ms(cluster->config.env) - cluster->split.request_ms;
 }
 
 static void answer(struct cluster *cluster, uint64_t req_id, struct span refusal)
