@@ -64,17 +64,6 @@ static void publish(struct cluster *cluster)
 
 /* --- The first change --- */
 
-/* Whether some replica has committed the entry with which the bucket's first leader begins its
- * log. */
-static bool has_begun(const struct cluster_view *view, const struct view_bucket *bucket)
-{
-    for (uint32_t i = bucket->first; i < bucket->first + bucket->count; i++) {
-        if (view->replicas[i].commit_idx >= LOG_BEGUN_IDX)
-            return true;
-    }
-    return false;
-}
-
 /* Whether the list may be changed or begun; otherwise `why` says why not. A first list shuts older
  * programs out, and no bucket of a node with a list begins a new log, so all nodes must be upgraded
  * and all logs begun. An unreachable `but_node` is exempt, because it is being replaced or
@@ -98,10 +87,9 @@ static bool may_change(struct cluster *cluster, uint64_t but_node, struct buf *w
     }
     struct cluster_view view;
     cluster_get_view(cluster, &view);
-    for (uint32_t i = 0; i < view.bucket_count && why->len == 0; i++) {
-        if (!has_begun(&view, &view.buckets[i]))
-            buf_printf(why, "bucket %u hasn't had its first leader yet", i);
-    }
+    const uint32_t bucket = view_find_new_log(&view);
+    if (why->len == 0 && bucket != VIEW_NONE)
+        buf_printf(why, "bucket %u hasn't had its first leader yet", bucket);
     view_release(&view);
     return why->len == 0;
 }

@@ -348,8 +348,11 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
         rec_pack_report_replica(&cluster->report_replicas, &view.replicas[i]);
     buf_append_span(&cluster->report_problems, buf_span(&view.problems));
     /* The cluster will still change by itself if a new store has yet to spread its replicas evenly,
-     * or a leadership has yet to be balanced. */
-    const bool settles = is_forming || (balances && view_awaits_leader(&view));
+     * or a leadership has yet to be balanced. A new leader is heard of before its first commit, and
+     * until that the first membership change is refused, which a script may ask for next. */
+    const bool is_beginning = cluster->peers != NULL && !cluster_is_listed(cluster) &&
+                              view_find_new_log(&view) != VIEW_NONE;
+    const bool settles = is_forming || is_beginning || (balances && view_awaits_leader(&view));
     *ret_report = (struct msg_report_reply){.nodes = buf_span(&cluster->report_nodes),
                                             .replicas = buf_span(&cluster->report_replicas),
                                             .problems = buf_span(&cluster->report_problems),

@@ -198,6 +198,19 @@ bool view_awaits_leader(const struct cluster_view *view)
     return false;
 }
 
+uint32_t view_find_new_log(const struct cluster_view *view)
+{
+    for (uint32_t i = 0; i < view->bucket_count; i++) {
+        const struct view_bucket *bucket = &view->buckets[i];
+        bool has_begun = false;
+        for (uint32_t k = bucket->first; k < bucket->first + bucket->count; k++)
+            has_begun |= view->replicas[k].commit_idx >= LOG_BEGUN_IDX;
+        if (!has_begun)
+            return i;
+    }
+    return VIEW_NONE;
+}
+
 static void finish_bucket(struct cluster_view *view, struct view_bucket *bucket)
 {
     for (uint32_t i = bucket->first; i < bucket->first + bucket->count; i++) {

@@ -93,6 +93,9 @@ bool view_shows(const struct cluster_view *view, uint32_t node);
 bool view_is_stalled(const struct cluster_view *view);
 /* After view_finish. Some bucket's preferred leader could lead it, but doesn't yet. */
 bool view_awaits_leader(const struct cluster_view *view);
+/* Returns a bucket of which no replica is known to have committed the entry with which the first
+ * leader begins the log, or VIEW_NONE. */
+uint32_t view_find_new_log(const struct cluster_view *view);
 /* Lines for stats_reply: "problem_node_away 0" ... */
 void view_print_reasons(const struct cluster_view *view, struct buf *out);
 

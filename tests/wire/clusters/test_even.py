@@ -18,6 +18,7 @@ import pytest
 from shared.data_files import NEW_FORMAT
 from support.cluster import make_older, unstarted_cluster, waited
 from support.command_line import json_lines, sierradb
+from support.disks import Disk
 from support.growth import GrowingCluster
 from support.node import wait_for
 from support.ordered import start_old
@@ -97,6 +98,23 @@ def test_a_new_cluster_keeps_a_lower_replication_factor_until_it_is_rebalanced(s
     assert "placement is even from now on" in sierradb(nodes[0], "cluster", "rebalance").stdout
     # Each of the three nodes now holds all four buckets, and one leads two of them.
     assert spreads(nodes[0]) == [0, 1] and waited(nodes[0])["replication_factor"] == 3 and not advice(nodes[0])
+
+
+@pytest.mark.parametrize(
+    "words", ["add", *(pytest.param(words, marks=pytest.mark.slow) for words in ("rebalance", "buckets 4"))]
+)
+def test_a_new_cluster_can_be_changed_as_soon_as_the_wait_has_ended(start, next_port, tmp_path, words):
+    """With slow syncs, node 0 hears of a leader long before that leader's first commit. And with one replica, the
+    first membership list ends the nodes' sessions for a moment, which a split must outlast."""
+    disk = Disk(tmp_path / "disk")
+    nodes = unstarted_cluster(start, next_port, 3, {"bucket.count": 2, "replication.factor": 1})
+    nodes[1].build = disk.build
+    disk.delay_syncs(150, 150)
+    for node in nodes:
+        node.start(wait=False)
+    waited(nodes[0])
+    disk.delay_syncs(0, 0)
+    nodes[0].cli("cluster", *words.split(), "-d", nodes[0].dir)
 
 
 @pytest.mark.slow
