@@ -13,7 +13,7 @@
  * - A wait's extents are those that were read for it, followed by its `misses` unread ones. Only
  *   the job touches them while it runs.
  * - No attempt sees bytes of a replaced file: pager_forget raises the epoch, and pager_enter drops
- *   the extents of an older one.
+ *   the extents of an older one. An attempt that replaces a file itself skips that file's extents.
  * - Every work ends: after ROUNDS_MAX jobs without progress, its reads block. The work itself
  *   reports progress (pager_progress), which resets `rounds`.
  * - Memory is bounded: the queues stall while too many bytes are being read or wait to be sent.
@@ -62,6 +62,7 @@ struct extent {
     bool opened;         /* If false, `err` is the error of opening. */
     struct file *handle; /* NULL if an earlier extent has the file's handle, or the pager took it */
     uint64_t size;
+    bool is_stale; /* An attempt has replaced the file since. */
 };
 
 /* The extents that a wait keeps for its next attempt. */
@@ -220,10 +221,16 @@ void pager_prefetch(struct pager *pager, const struct page_request *request)
         add_miss(pager, file, request);
 }
 
+/* The current attempt's extents can't be dropped yet, since it may still have views of them. */
 void pager_forget(struct pager *pager, const char *prefix)
 {
+    const struct pager_wait *wait = pager->attempt;
     files_close(pager, prefix);
     pager->epoch++;
+    if (wait == NULL || wait->extents.len == 0)
+        return;
+    for (struct extent *at = BUF_ITEMS(struct extent, &wait->extents); at < extents_end(wait); at++)
+        at->is_stale |= !is_missed(wait, at) && strncmp(at->path, prefix, strlen(prefix)) == 0;
 }
 
 static bool blocks(const struct pager *pager)
@@ -275,7 +282,7 @@ static struct extent *find_extent(const struct pager *pager, const struct paged_
          at++) {
         const bool covers = offset >= at->from && offset + len <= at->to && !at->hint;
         if (at->hash == file->hash && (covers || (at->err != ERR_OK && !at->opened)) &&
-            strcmp(at->path, file->path) == 0) {
+            !at->is_stale && strcmp(at->path, file->path) == 0) {
             at->used = true;
             return at;
         }

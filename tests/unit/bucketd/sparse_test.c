@@ -197,6 +197,38 @@ START_TEST(jobs_use_the_files_that_are_open)
 }
 END_TEST
 
+/* Reads a file's first byte in the open attempt. After a miss, the job runs, and the next attempt
+ * begins. */
+static uint8_t read_first_byte(struct pager_wait *wait, const char *path)
+{
+    struct pager *pager = &run->bucket->pager;
+    const struct page_request request = {.path = path, .len = 1, .to = 1};
+    struct page_view view;
+    while (pager_read(pager, &request, &pager->scratch, &view) == ERR_AGAIN) {
+        pager_leave(pager, true);
+        mem_disk_settle(run->mem);
+        pager_enter(pager, wait);
+    }
+    return view.bytes.ptr[0];
+}
+
+/* A lookup may rebuild an index, and write its files, in the middle of an attempt. */
+START_TEST(an_attempt_that_replaces_a_file_reads_the_new_one)
+{
+    const char *path = "segments/0000000000/partition.pidx";
+    struct pager_wait wait = {.link = PAGER_NO_LINK};
+    fill(STREAMS, VERSIONS, 64u << 10);
+    run->mem->cold = true;
+    pager_enter(&run->bucket->pager, &wait);
+    const uint8_t old = read_first_byte(&wait, path);
+    mem_disk_bytes(run->mem, path)->ptr[0] ^= 1;
+    pager_forget(&run->bucket->pager, "segments/0000000000");
+    ck_assert_uint_eq(read_first_byte(&wait, path), old ^ 1);
+    pager_leave(&run->bucket->pager, false);
+    pager_wait_release(&wait);
+}
+END_TEST
+
 /* `hinted` is the largest read-ahead that the bucket has asked of the kernel. */
 START_TEST(only_a_popular_index_is_read_in_large_pieces)
 {
@@ -252,6 +284,7 @@ int main(void)
     tcase_add_loop_test(tcase, a_read_ends_although_nothing_can_be_cached, 0, 2);
     tcase_add_test(tcase, a_scan_of_cached_files_needs_no_job);
     tcase_add_test(tcase, jobs_use_the_files_that_are_open);
+    tcase_add_test(tcase, an_attempt_that_replaces_a_file_reads_the_new_one);
     tcase_add_test(tcase, a_listing_waits_for_cold_index_pages);
     tcase_add_test(tcase, only_a_popular_index_is_read_in_large_pieces);
     return run_case(tcase);
