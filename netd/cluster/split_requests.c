@@ -19,7 +19,7 @@
 #include "proto/archive.h"
 
 #define COMMIT_MS 15000U
-/* So long after its arrival, a request that couldn't reach bucket 0 is still sent again. */
+/* A request that couldn't reach bucket 0 is sent again, until it has waited this long. */
 #define RESEND_MS 10000U
 /* The wait for a note is bounded, since a supervisor may hang, and an old version sends none. */
 #define NOTES_MS 5000U

@@ -101,13 +101,14 @@ def test_a_new_cluster_keeps_a_lower_replication_factor_until_it_is_rebalanced(s
 
 
 @pytest.mark.parametrize(
-    "words", ["add", *(pytest.param(words, marks=pytest.mark.slow) for words in ("rebalance", "buckets 4"))]
+    "words", ["add", *(pytest.param(words, marks=pytest.mark.slow) for words in ("remove 3", "rebalance", "buckets 4"))]
 )
 def test_a_new_cluster_can_be_changed_as_soon_as_the_wait_has_ended(start, next_port, tmp_path, words):
     """With slow syncs, node 0 hears of a leader long before that leader's first commit. And with one replica, the
     first membership list ends the nodes' sessions for a moment, which a split must outlast."""
     disk = Disk(tmp_path / "disk")
-    nodes = unstarted_cluster(start, next_port, 3, {"bucket.count": 2, "replication.factor": 1})
+    count = 4 if words.startswith("remove") else 3  # A cluster never scales in below three nodes.
+    nodes = unstarted_cluster(start, next_port, count, {"bucket.count": 2, "replication.factor": 1})
     nodes[1].build = disk.build
     disk.delay_syncs(150, 150)
     for node in nodes:
