@@ -159,10 +159,11 @@ def test_an_erasure_takes_trimmed_events_from_a_run_that_is_older_than_their_com
     wait_merged(node)
     node.stop()
     shutil.copytree(Path(node.dir, SEGMENTS), tmp_path / "segments")
+    copied = on_disk(tmp_path / "segments" / "runs")  # A run has only the newest events of each stream.
     with node.start().client() as client:
         for stream in marks.streams:
             client.ok("XTRIM", stream, "MAXLEN", 0)
-    wait_for("compaction has taken most events", lambda: len(on_disk(node.dir)) < marks.count // 2, every=0.1)
+    wait_for("compaction has taken most of them", lambda: len(copied & on_disk(node.dir)) < len(copied) // 2, every=0.1)
     node.stop()
     lost = marks.kept() - on_disk(node.dir)
     put_back(tmp_path / "segments", node, "runs/*.run")
