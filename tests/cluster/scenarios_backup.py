@@ -124,13 +124,18 @@ def damage_in_a_backup(trial):
     cluster, rng = trial.cluster, random.Random(trial.seed)
     target, node = os.path.join(trial.base, "backups"), cluster.nodes[1]
     wait_for("sealed segments", lambda: len(node.segments()[2]) > 2, every=0.2)
-    path = rng.choice(node.segments()[2][:-2])
-    trial.fault(f"a byte of {path} changed")
-    flip_at(path, rng.randrange(3 * 4096, os.path.getsize(path)))
-    done = node.cli("backup", target, "-d", node.dir, check=False)
+    for repairs in range(1, 6):
+        path = rng.choice(node.segments()[2][:-2])
+        trial.fault(f"a byte of {path} changed")
+        flip_at(path, rng.randrange(3 * 4096, os.path.getsize(path)))
+        done = node.cli("backup", target, "-d", node.dir, check=False)
+        if done.returncode != 0 or node.log_text().count("segment.repaired") < repairs:
+            break
+        trial.say("the node read the segment first, and repaired it before the backup got there")
+        shutil.rmtree(target)
     trial.expect(done.returncode == 1 and f"{path} is corrupt" in done.stderr and "try again" in done.stderr
                  and os.listdir(target) == [".lock"], f"the damage is named: {done}")
-    wait_for("the repair", lambda: "segment.repaired" in node.log_text(), every=0.1)
+    wait_for("the repair", lambda: node.log_text().count("segment.repaired") >= repairs, every=0.1)
     begin = now()
     done = node.cli("backup", target, "-d", node.dir)
     trial.healed()
