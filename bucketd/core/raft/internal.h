@@ -231,9 +231,10 @@ struct raft {
     enum replica_role moved_role;
     uint64_t tick_sent_ns[TICKS_REMEMBERED]; /* of the last ones, by number */
     uint64_t started_ns;
-    uint64_t wanted_ns;           /* when the next turn was due at the latest */
-    uint64_t late_ns, late_at_ns; /* turns came so much later of late, the last of them then */
-    bool ask;                     /* the next tick leaves this turn and asks for echoes */
+    uint64_t wanted_ns;  /* when the next turn was due at the latest */
+    uint64_t late_ns;    /* the delay of recent turns, which a leader adds to its timeout */
+    uint64_t late_at_ns; /* when the last late turn began */
+    bool ask;            /* the next tick leaves this turn and asks for echoes */
     struct proofs proofs;
 
     struct following following;

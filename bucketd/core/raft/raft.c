@@ -170,6 +170,13 @@ uint64_t raft_end_turn(struct raft *raft, uint64_t now, uint64_t next)
     return raft->wanted_ns;
 }
 
+/* True for a leader until a quorum has echoed a tick that it sent after its last late turn. */
+static bool awaits_echo(const struct raft *raft)
+{
+    return raft_leads(raft) &&
+           !members_quorum_echoes(raft, raft->late_at_ns + raft->config.election_timeout_ns);
+}
+
 /* While this process stood still or was busy, it didn't read what the others sent. That time
  * doesn't count as their silence: this replica neither steps down nor stands for election because
  * of it. Reads don't profit from this: they are answered only where the others were really heard.
@@ -183,7 +190,7 @@ static void note_late_turn(struct raft *raft, uint64_t now)
         raft->late_ns = min_u64(raft->late_ns + late, config->election_timeout_ns);
         raft->late_at_ns = now;
         raft->election_ns += late;
-    } else if (now - raft->late_at_ns >= config->election_timeout_ns / 4) {
+    } else if (raft->late_ns != 0 && !awaits_echo(raft)) {
         raft->late_ns = 0;
     }
 }

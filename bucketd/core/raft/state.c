@@ -131,6 +131,8 @@ void raft_send_entries(struct raft *raft, struct peer *peer, const struct msg_en
     m.birth = raft_birth(raft);
     m.grown = raft_has_grown(raft);
     msg_pack_entries(out, &m);
+    /* A tick of this turn overtakes a large message. Later ticks wait until netd has read it. */
+    raft->ask |= m.entries.len >= raft->config.large_entry_bytes;
     peer->told_commit = m.commit_idx;
     peer->before =
         (struct log_point){.idx = m.prev_idx, .term = m.prev_term, .chain = m.prev_chain};

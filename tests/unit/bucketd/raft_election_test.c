@@ -344,12 +344,29 @@ START_TEST(a_stall_of_the_process_is_not_the_silence_of_its_peers)
     script.now_ns += TIMEOUT;
     script_turn();
     ck_assert_int_eq(raft_freshness(script.raft, script.now_ns), FRESH_BEHIND);
-    script_pass(TIMEOUT / 4 - 1);
+    script_pass(TIMEOUT / 2 - 1);
     script_turn();
     ck_assert(raft_leads(script.raft));
     script_pass(1);
     script_turn();
     ck_assert(!raft_leads(script.raft) && !one->tick.leads && one->tick.ask);
+}
+END_TEST
+
+START_TEST(an_echo_after_a_stall_restores_the_usual_timeout)
+{
+    script_begin_leading(3);
+    one->is_up = two->is_up = false;
+    script.now_ns += TIMEOUT;
+    script_turn();
+    script_await(&one->ticks);
+    script_tick(1);
+    script_pass(TIMEOUT - 1);
+    script_turn();
+    ck_assert(raft_leads(script.raft));
+    script_pass(1);
+    script_turn();
+    ck_assert(!raft_leads(script.raft));
 }
 END_TEST
 
@@ -479,6 +496,7 @@ int main(void)
     tcase_add_test(tcase, nobody_waits_for_a_leader_that_is_known_to_be_gone);
     tcase_add_test(tcase, a_replica_with_more_committed_entries_gets_five_timeouts_to_lead);
     tcase_add_test(tcase, a_stall_of_the_process_is_not_the_silence_of_its_peers);
+    tcase_add_test(tcase, an_echo_after_a_stall_restores_the_usual_timeout);
     tcase_add_test(tcase, a_successor_stands_only_if_it_can_lead);
     tcase_add_test(tcase, a_replica_that_its_log_does_not_name_votes_if_the_candidates_log_does);
     tcase_add_test(tcase, a_leader_begins_its_term_when_its_log_has_space);

@@ -279,10 +279,8 @@ START_TEST(a_large_entry_goes_first_to_the_replicas_that_its_commit_needs)
     for (int is = 0; is < CASES; is++) {
         script_begin_leading(3);
         script_pass(MS);
-        one->ticks = 0;
         script_append(LARGE_ENTRY);
         script_sync();
-        ck_assert_uint_eq(one->ticks, 1);
         const uint32_t node = sent_idx(one) == 4 ? 1 : 2;
         struct script_peer *first = &script.peers[node], *second = &script.peers[3 - node];
         ck_assert(sent_idx(first) == 4 && sent_idx(second) == 3);
@@ -298,6 +296,24 @@ START_TEST(a_large_entry_goes_first_to_the_replicas_that_its_commit_needs)
         script_turn();
         ck_assert_uint_eq(sent_idx(second), 4);
     }
+}
+END_TEST
+
+/* No tick is due here. One leaves after the large entry is stored, and one with each copy. */
+START_TEST(a_tick_leaves_with_each_copy_of_a_large_entry)
+{
+    script_begin_leading(3);
+    script_pass(MS);
+    one->ticks = two->ticks = 0;
+    script_append(LARGE_ENTRY);
+    script_sync();
+    ck_assert(one->ticks == 2 && two->ticks == 2);
+    script_ack(sent_idx(one) == 4 ? 1 : 2, 4);
+    ck_assert(sent_idx(one) == 4 && sent_idx(two) == 4);
+    ck_assert(one->ticks == 3 && two->ticks == 3);
+    script_append(LARGE_ENTRY / 2);
+    script_sync();
+    ck_assert(one->ticks == 3 && two->ticks == 3);
 }
 END_TEST
 
@@ -527,6 +543,7 @@ int main(void)
     tcase_add_test(tcase, a_pause_follows_a_shared_round_only_while_cpu_is_short);
     tcase_add_test(tcase, a_pause_ends_when_the_next_round_is_large);
     tcase_add_test(tcase, a_large_entry_goes_first_to_the_replicas_that_its_commit_needs);
+    tcase_add_test(tcase, a_tick_leaves_with_each_copy_of_a_large_entry);
     tcase_add_test(tcase, older_entries_come_from_the_files_and_are_compressed_if_large);
     tcase_add_test(tcase, a_read_that_is_outdated_or_fails_sends_nothing);
     tcase_add_test(tcase, a_proof_needs_echoes_of_a_later_heartbeat_from_a_quorum);
