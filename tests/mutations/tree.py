@@ -86,6 +86,7 @@ class Tree:
             switches.write(b"".join(bytes([each in on, False]) for each in self.mutations))
             env = os.environ | {"SIERRADB_BUILD": str(BUILD), "CSIM": str(BUILD / "tests/sim/csim"), "JOBS": "1",
                                 "TMPDIR": "/tmp", "PYTHONUNBUFFERED": "1", "COLUMNS": "240"}
+            env.pop("SIERRADB_TEST_LOGS", None)  # the runner's folder for the nodes' logs is read-only in there
             words = ["timeout", str(RUN_DEADLINE_S), "bwrap", "--ro-bind", "/", "/", "--dev", "/dev", "--proc", "/proc",
                      "--perms", "1777", "--tmpfs", "/tmp", "--tmpfs", "/run", "--ro-bind", ROOT, ROOT,
                      "--bind", switches.name, "/run/mutations", "--unshare-net", "--unshare-pid", "--die-with-parent",
