@@ -72,7 +72,7 @@ void bucket_get_stats(const struct bucket *bucket, struct bucket_stats *ret_stat
     ret_stats->scrub_rounds = bucket->scrub.counts.rounds;
     ret_stats->scrub_bytes = bucket->scrub.counts.bytes;
     ret_stats->scrub_damaged = bucket->scrub.counts.damaged;
-    ret_stats->holds = bucket->events.holds->count;
+    ret_stats->holds = holds_count_either(bucket->events.holds);
     ret_stats->oldest_hold_ms = overdue_oldest_ms(&bucket->events);
     ret_stats->hold_waits = bucket->transactions.line.waits;
     ret_stats->hold_waiters = bucket->transactions.line.all.count;

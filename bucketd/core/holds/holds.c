@@ -48,6 +48,8 @@ static uint64_t bytes_of(const struct hold *hold)
 
 static bool is_in(const struct holds *holds, enum holds_view view, const struct hold *hold)
 {
+    if (view == HOLDS_EITHER)
+        return true;
     return view == HOLDS_NEWEST ? hold->settled_idx == 0 : hold->idx <= holds->commit_idx;
 }
 
@@ -285,6 +287,15 @@ static void unlink_hold(struct holds *holds, struct hold *hold)
 }
 
 /* --- lookups --- */
+
+uint64_t holds_count_either(const struct holds *holds)
+{
+    uint64_t count = holds->count;
+    for (const struct hold *hold = TAILQ_FIRST(&holds->settled); hold != NULL;
+         hold = TAILQ_NEXT(hold, by_end))
+        count++;
+    return count;
+}
 
 struct hold *holds_find(const struct holds *holds, enum holds_view view,
                         const struct uuid *transaction_id)

@@ -18,6 +18,7 @@
 enum holds_view {
     HOLDS_COMMITTED, /* the committed entries: reads go by these, on every replica */
     HOLDS_NEWEST,    /* all entries: the leader decides by these */
+    HOLDS_EITHER,    /* the holds of both, since a request may wait for each: operators see these */
 };
 
 struct claim;
@@ -88,6 +89,9 @@ static inline bool holds_none(const struct holds *holds)
 {
     return TAILQ_EMPTY(&holds->all);
 }
+
+/* Counts the holds of HOLDS_EITHER. */
+uint64_t holds_count_either(const struct holds *holds);
 
 /* The following functions return NULL if there is no such hold. */
 struct hold *holds_find(const struct holds *holds, enum holds_view view,

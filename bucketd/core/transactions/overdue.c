@@ -9,7 +9,7 @@
  *    (hold_stuck_ns). Requests that wait for it are then woken, and fail, so nobody waits for long.
  *
  * Time never ends a hold: only a settlement does. The file also lists the holds for the
- * operator. */
+ * operator, each until its settlement is committed: reads wait for it so long. */
 #include "bucketd/core/transactions/transactions.h"
 
 #define TELL_EVERY_NS (1000 * NS_PER_MS)
@@ -69,7 +69,7 @@ void overdue_list(struct events *events, uint32_t link, const struct msg_holds_r
     struct buf list = {0}, streams = {0};
     const struct hold *hold = NULL;
     for (uint64_t left = min_u64(req->count, LISTED_MAX);
-         left > 0 && (hold = holds_next(events->holds, HOLDS_NEWEST, hold)) != NULL; left--) {
+         left > 0 && (hold = holds_next(events->holds, HOLDS_EITHER, hold)) != NULL; left--) {
         streams.len = 0;
         list_streams(hold, &streams);
         rec_pack_hold_info(&list,
@@ -82,16 +82,17 @@ void overdue_list(struct events *events, uint32_t link, const struct msg_holds_r
     }
     struct buf *out = env_reply_to(events->env, link);
     if (out != NULL)
-        msg_pack_holds_reply(out, &(struct msg_holds_reply){.req_id = req->req_id,
-                                                            .total = events->holds->count,
-                                                            .holds = buf_span(&list)});
+        msg_pack_holds_reply(out,
+                             &(struct msg_holds_reply){.req_id = req->req_id,
+                                                       .total = holds_count_either(events->holds),
+                                                       .holds = buf_span(&list)});
     buf_release(&list);
     buf_release(&streams);
 }
 
 uint64_t overdue_oldest_ms(const struct events *events)
 {
-    const struct hold *hold = holds_next(events->holds, HOLDS_NEWEST, NULL);
+    const struct hold *hold = holds_next(events->holds, HOLDS_EITHER, NULL);
     return hold != NULL ? age_ms(events, hold) : 0;
 }
 

@@ -309,6 +309,27 @@ START_TEST(a_corrupt_prepare_stops_schedules_until_it_is_aborted)
 }
 END_TEST
 
+/* Reads wait for such a hold, and their error sends the operator to the list. */
+START_TEST(a_hold_is_listed_until_its_settlement_is_committed)
+{
+    const struct msg list = {.tag = TAG_holds_req, .u.holds_req.count = 9};
+    struct bucket_run *run = run_begin(SEGMENT_BYTES);
+    hold(run, 1, SHARES(WRITE(1, 1, "a")));
+    run_pass_ms(run, 30);
+    const uint64_t settlement = ask_settle(run, 1, false);
+    bucket_turn(run->bucket); /* It writes the entry, whose sync doesn't end yet. */
+    ck_assert_int_eq(told(run, settlement).tag, 0);
+    struct msg_holds_reply reply = told(run, ask(run, list)).u.holds_reply;
+    ck_assert(reply.total == 1 && reply.holds.len > 0);
+    ck_assert(run_stats(run).holds == 1 && run_stats(run).oldest_hold_ms == 30);
+    ck_assert(settled(run, settlement).held);
+    reply = answer(run, ask(run, list)).u.holds_reply;
+    ck_assert(reply.total == 0 && reply.holds.len == 0);
+    ck_assert(run_stats(run).holds == 0 && run_stats(run).oldest_hold_ms == 0);
+    bucket_run_free(run);
+}
+END_TEST
+
 START_TEST(a_follower_answers_no_question_about_transactions)
 {
     struct group_world *group = group_new(NS_PER_MS);
@@ -535,6 +556,7 @@ int main(void)
     tcase_add_test(tcase, a_corrupt_prepare_stops_appends_until_it_is_aborted);
     tcase_add_test(tcase, a_new_leader_keeps_the_hold_and_lets_requests_wait_for_a_second);
     tcase_add_test(tcase, a_corrupt_prepare_stops_schedules_until_it_is_aborted);
+    tcase_add_test(tcase, a_hold_is_listed_until_its_settlement_is_committed);
     tcase_add_test(tcase, a_follower_answers_no_question_about_transactions);
     tcase_add_test(tcase, at_most_65536_settlements_wait);
     tcase_add_test(tcase, a_deposed_leader_sends_waiting_requests_to_the_next_one);
