@@ -31,6 +31,7 @@ static bool is_any(const struct job *job, const struct job *newer)
 void env_attach(struct env *env, const uint64_t *reached)
 {
     env->core = (struct env_core){.reached = reached};
+    TAILQ_INIT(&env->core.awaited);
     timed_disk_init(&env->timed, env);
 }
 
@@ -52,19 +53,36 @@ void env_detach(struct env *env)
 void env_start_job(struct env *env, struct job *job)
 {
     if (env->core.reached != NULL) {
-        const bool is_awaited = job->kind == JOB_FLUSH || job->kind == JOB_CHECK;
         job->owners_done = job->done;
         job->done = on_done;
-        job->awaited_ns = is_awaited ? env->ops->now_ns(env) : 0;
+        job->awaited_ns = 0;
+        job->awaited_by = NULL;
         LIST_INSERT_HEAD(&env->core.running, job, listed);
+        if (job->kind == JOB_FLUSH || job->kind == JOB_CHECK)
+            env_await_job(env, job);
     }
     env->ops->submit(env, job);
+}
+
+/* These jobs have a list of their own, because every turn asks for the oldest of them, while
+ * thousands of reads may be running. The clock never goes back, so the list stays sorted. */
+void env_await_job(struct env *env, struct job *job)
+{
+    if (job->awaited_ns != 0)
+        return;
+    job->awaited_ns = env->ops->now_ns(env);
+    if (job->awaited_ns != 0 && env->core.reached != NULL) {
+        job->awaited_by = &env->core;
+        TAILQ_INSERT_TAIL(&env->core.awaited, job, awaited);
+    }
 }
 
 /* The job is unlisted first, because its owner may free it or submit it again. */
 static void on_done(struct job *job)
 {
     LIST_REMOVE(job, listed);
+    if (job->awaited_by != NULL)
+        TAILQ_REMOVE(&job->awaited_by->awaited, job, awaited);
     job->done = job->owners_done;
     job->done(job);
 }
@@ -110,13 +128,8 @@ void env_discard_failed_jobs(struct env *env, const struct job *newer,
 
 uint64_t env_jobs_awaited_ns(const struct env *env)
 {
-    uint64_t since_ns = 0;
-    for (const struct job *job = LIST_FIRST(&env->core.running); job != NULL;
-         job = LIST_NEXT(job, listed)) {
-        if (job->awaited_ns != 0 && (since_ns == 0 || job->awaited_ns < since_ns))
-            since_ns = job->awaited_ns;
-    }
-    return since_ns;
+    const struct job *oldest = TAILQ_FIRST(&env->core.awaited);
+    return oldest != NULL ? oldest->awaited_ns : 0;
 }
 
 /* Tells whether the job's reads count towards detecting a hung disk. A merge's don't: it has a low

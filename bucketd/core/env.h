@@ -141,7 +141,9 @@ struct job {
     /* From submit to done: */
     uint64_t awaited_ns;    /* since when the log can't go on without it; 0: it can */
     struct job *next;       /* the environment's */
-    LIST_ENTRY(job) listed; /* both are those of env.c */
+    LIST_ENTRY(job) listed; /* This and the rest are those of env.c. */
+    TAILQ_ENTRY(job) awaited;
+    struct env_core *awaited_by; /* NULL: it isn't in a list `awaited` */
     void (*owners_done)(struct job *);
 };
 
@@ -158,7 +160,8 @@ static inline void job_discard(struct job *job)
 /* Of the bucket that runs in an environment. Zeroed, there is none. */
 struct env_core {
     LIST_HEAD(, job) running;
-    LIST_HEAD(, job) failed; /* These jobs wait for their retries. */
+    TAILQ_HEAD(, job) awaited; /* the running jobs that have an awaited_ns, sorted by it */
+    LIST_HEAD(, job) failed;   /* These jobs wait for their retries. */
     const uint64_t *reached;
     /* What was told last. Answers to one link mostly follow one another. */
     uint64_t told;
@@ -213,6 +216,8 @@ void env_detach(struct env *env);
 /* ops->submit. The job is listed until it is done, so no part of a bucket needs a list of its own.
  */
 void env_start_job(struct env *env, struct job *job);
+/* Notes that the log can't go on without this running job, unless that is known already. */
+void env_await_job(struct env *env, struct job *job);
 /* Keeps a job that has failed until its retry is due (retry.h). Meanwhile it doesn't count as
  * running. The job needs `resume` and `discard`. Returns true if the failure deserves a warning. */
 bool env_retry_job(struct env *env, struct job *job, enum err err);

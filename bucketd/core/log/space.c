@@ -140,8 +140,8 @@ static enum err await_space(struct wal *wal, struct wal_space_job *job, uint64_t
 
 static enum err await_job(struct wal *wal, struct wal_space_job *job)
 {
-    if (job->running && job->job.awaited_ns == 0)
-        job->job.awaited_ns = wal->env->ops->now_ns(wal->env);
+    if (job->running)
+        env_await_job(wal->env, &job->job);
     return wal->disk_full ? ERR_FULL : ERR_AGAIN;
 }
 

@@ -58,11 +58,68 @@ START_TEST(a_read_gets_five_seconds_and_its_end_needs_no_flush)
 }
 END_TEST
 
+/* An environment whose jobs end when the test calls their `done`. */
+struct still_env {
+    struct env env;
+    uint64_t now_ns;
+};
+
+static uint64_t still_now_ns(struct env *env)
+{
+    return ((struct still_env *)env)->now_ns;
+}
+
+static void keep_job(struct env *env, struct job *job)
+{
+    (void)env;
+    (void)job;
+}
+
+static void forget_job(struct job *job)
+{
+    (void)job;
+}
+
+START_TEST(the_log_waits_since_the_oldest_job_that_it_needs)
+{
+    const struct env_ops ops = {.now_ns = still_now_ns, .submit = keep_job};
+    const uint64_t reached = 0;
+    struct disk disk = {0};
+    struct still_env still = {.env = {.ops = &ops, .disk = &disk}};
+    struct env *env = &still.env;
+    struct job read = {.kind = JOB_READ}, space = {.kind = JOB_SPACE}, check = {.kind = JOB_CHECK},
+               flush = {.kind = JOB_FLUSH};
+    struct job *const jobs[] = {&read, &space, &check, &flush};
+    env_attach(env, &reached);
+    for (size_t i = 0; i < 4; i++) {
+        still.now_ns = 1 + i;
+        jobs[i]->done = forget_job;
+        env_start_job(env, jobs[i]);
+        ck_assert_uint_eq(env_jobs_awaited_ns(env), i < 2 ? 0 : 3);
+    }
+    for (still.now_ns = 5; still.now_ns < 7; still.now_ns++)
+        env_await_job(env, &space);
+    flush.done(&flush);
+    ck_assert_uint_eq(env_jobs_awaited_ns(env), 3);
+    check.done(&check);
+    ck_assert_uint_eq(env_jobs_awaited_ns(env), 5);
+    space.done(&space);
+    env_start_job(env, &space);
+    ck_assert_uint_eq(env_jobs_awaited_ns(env), 0);
+    env_start_job(env, &flush);
+    space.done(&space);
+    read.done(&read);
+    ck_assert_uint_eq(env_jobs_awaited_ns(env), 7);
+    env_detach(env);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("stalls");
     tcase_add_test(tcase, a_wait_is_slow_after_the_limit_and_stalled_after_ten_seconds);
     tcase_add_test(tcase, it_recovers_by_a_quick_flush_and_a_while_without_a_slow_one);
     tcase_add_test(tcase, a_read_gets_five_seconds_and_its_end_needs_no_flush);
+    tcase_add_test(tcase, the_log_waits_since_the_oldest_job_that_it_needs);
     return run_case(tcase);
 }
