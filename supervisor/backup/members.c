@@ -375,7 +375,9 @@ static bool choose_awaited(struct check *check)
          node++) {
         const struct roster_entry *old = roster_find(&check->list, node);
         struct roster_entry entry = {.listed = true};
-        if (!check->is_needed[node] || (has_list && (old == NULL || old->removed)))
+        /* A voter that the list lacks has joined after the list's last upload. */
+        const bool is_member = old != NULL ? !old->removed : check->members->voters[node];
+        if (!check->is_needed[node] || !is_member)
             continue;
         if (old != NULL)
             memcpy(entry.address, old->address, sizeof entry.address);

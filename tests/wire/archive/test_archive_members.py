@@ -319,6 +319,26 @@ def test_an_older_archive_has_its_members_in_the_logs(three, url):
 
 
 @pytest.mark.slow
+def test_a_member_that_joined_after_the_last_list_is_kept(make, url, tmp_path):
+    """The list is uploaded beside the logs, so a cluster can be lost with a voter that only the logs know."""
+    nodes = grow(make, [make().start()], 2)
+    wait_recorded(url, nodes[1])
+    outdated = shutil.copytree(url / "initial" / "members", tmp_path / "outdated")
+    grow(make, nodes, 3)
+    for node in nodes:
+        node.kill()
+    shutil.rmtree(url / "initial" / "members")
+    shutil.copytree(outdated, url / "initial" / "members")
+    start_empty(*nodes[:2])
+    assert "add --lost 2." in refusal(nodes[0])
+    assert restore(nodes[0], "--lost", "2").returncode == 0
+    assert len(wait_for("a report", lambda: report(nodes[0].wait_ready()).get("nodes"))) == 3
+    start_empty(nodes[2])
+    wait_voters(nodes)
+    assert [length(node) for node in nodes] == [2, 2, 2]
+
+
+@pytest.mark.slow
 def test_a_refused_node_rejoins_as_advised_and_drops_its_download(three, url):
     """The copy of the archive has no list, so the restore learns of the other members only after its download, which is
     in `.incoming`."""
