@@ -333,7 +333,8 @@ def test_a_member_that_joined_after_the_last_list_is_kept(make, url, tmp_path):
     assert "add --lost 2." in refusal(nodes[0])
     assert restore(nodes[0], "--lost", "2").returncode == 0
     assert len(wait_for("a report", lambda: report(nodes[0].wait_ready()).get("nodes"))) == 3
-    start_empty(nodes[2])
+    shutil.rmtree(nodes[2].dir)
+    nodes[2].start(wait=False)
     wait_voters(nodes)
     assert [length(node) for node in nodes] == [2, 2, 2]
 
