@@ -1,5 +1,5 @@
-/* What the load generators share: arguments, connections to this machine, and the line of JSON that
- * they print. Any error ends the process with a message. */
+/* Declares the helpers that the load generators share: parsing arguments, connecting to this
+ * machine, and printing the result as a line of JSON. Any error ends the process with a message. */
 #pragma once
 
 #include <stddef.h>
@@ -31,7 +31,7 @@ void send_all(int fd, const char *bytes, size_t len);
 int wait_events(int epoll, struct epoll_event *events, int max);
 
 void samples_add(struct samples *samples, uint64_t ns);
-/* Sorts the samples, and prints the line of JSON. In `ns`, the run has completed `done` requests,
- * whose replies had `events` events, and of which `nulls` were null. */
+/* Sorts the samples, and prints the line of JSON. The run took `ns` and completed `done` requests.
+ * Their replies had `events` events in total, and `nulls` replies were null. */
 void print_result(const struct samples *samples, uint64_t ns, uint64_t done, uint64_t events,
                   uint64_t nulls);

@@ -33,7 +33,7 @@ struct connection {
     int fd;
     char inbox[48]; /* Replies come on this subject. */
     enum step step;
-    unsigned owed;           /* So many appends await their acknowledgements. */
+    unsigned owed;           /* The number of appends that aren't acknowledged yet. */
     uint64_t stream, events; /* The cycle's stream, and the events that its load has got. */
     uint64_t sequence;       /* JetStream's number of the last of those events. */
     uint64_t began_ns;

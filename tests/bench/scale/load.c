@@ -45,7 +45,7 @@ struct load {
     struct page *page;
     struct prng prng;
     struct buf out;
-    double due_us; /* of a trickle's next append */
+    double due_us; /* when a trickle's next append is due */
 };
 
 static struct connection *connect_next(struct load *load);

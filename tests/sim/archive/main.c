@@ -153,8 +153,9 @@ static const char *run_seed(uint64_t seed, enum planted plant, bool traces)
         run_until_switch(world);
     run_for(world, FAULTS_MS - world->now_ms + 1);
     world->has_faults = false;
-    if (world->rotates_keys) {          /* the last restart brings the new key */
-        world->histories[0].position++; /* of another bucket, so the cut may have no new entry */
+    if (world->rotates_keys) { /* the last restart brings the new key */
+        /* Another bucket takes a position, so the next cut may have no new entry. */
+        world->histories[0].position++;
         node_exit(&world->nodes[world->leader]);
         node_lead(world, &world->nodes[world->leader]);
     }

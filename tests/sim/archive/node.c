@@ -85,7 +85,7 @@ int64_t node_turn(struct world *world, struct node *node)
     }
     const int64_t worker_ms = worker_turn(world, node);
     if (!world->has_faults && node->leads_until_ms < world->now_ms - IN_FLIGHT_MS_MAX)
-        node_exit(node); /* it has nothing more to do, and would only cost time */
+        node_exit(node); /* a long-deposed leader would only slow the simulation */
     return earlier(node->rounds_ms, worker_ms);
 }
 

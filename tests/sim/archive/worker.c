@@ -19,8 +19,8 @@
 
 #include "tests/sim/archive/world.h"
 
-/* This is the longest delay of a request. Together with the time for which a deposed leader goes
- * on, it is less than IN_FLIGHT_MS_MAX. */
+/* The longest delay of a request. Together with the time for which a deposed leader goes on, it is
+ * less than IN_FLIGHT_MS_MAX. */
 #define LATE_MS_MAX 25000
 
 static void begin_task(struct world *world, struct node *node, struct worker *worker);

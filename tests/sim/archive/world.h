@@ -1,6 +1,10 @@
-/* A world for archived/core: one bucket's log, its replicas with a
- * node each, perhaps a copy of the store that goes its own way, and a storage whose requests are
- * slow, fail, lose their replies or take effect late. Time is virtual. */
+/* Declares the state of the archive's simulator, which runs the real archived/core in virtual time.
+ * It models one bucket's log, its replicas with a node each, and an object storage whose requests
+ * are slow, fail, lose their replies or take effect late. In some runs a copy of the store forks
+ * the log, and writes to the same archive. Oracles compare the objects with the true log.
+ *
+ * A *position* is a transaction's number in the global order, and a *cut* is a position at which a
+ * restore can end. Compaction *empties* an entry by removing its content. */
 #pragma once
 
 #include "archived/core/rounds.h"
@@ -9,7 +13,7 @@
 
 #define ENTRIES_MAX      2000U
 #define REPLICAS         3U
-#define NODES            (REPLICAS + 1) /* the last one is the copy's */
+#define NODES            (REPLICAS + 1) /* the last one runs the copy of the store */
 #define INTERVAL_MS      5000
 #define ELECTION_MS      1000
 #define IN_FLIGHT_MS_MAX 60000
@@ -23,31 +27,34 @@
 /* A fault that outlasts the others, and that concerns only some of the work. */
 enum obstacle {
     OBSTACLE_NONE,
-    OBSTACLE_DELETE, /* the objects with one of the first entries can't be deleted */
-    OBSTACLE_MERGE,  /* those entries can't be merged */
+    OBSTACLE_DELETE, /* objects that begin before OBSTACLE_IDX can't be deleted */
+    OBSTACLE_MERGE,  /* merges that begin before OBSTACLE_IDX fail */
     OBSTACLE_LIST,   /* only a leader's first listing works */
     OBSTACLE_PROVE,  /* markers and retention checks fail */
     OBSTACLES
 };
 
+/* The storage keeps no old versions, lists them, or keeps them but refuses to list them. */
 enum versioning { VERSIONING_OFF, VERSIONING_LISTED, VERSIONING_HIDDEN };
 
 struct entry {
-    uint64_t position; /* 0: it is no transaction */
+    uint64_t position; /* 0: the entry is no transaction */
     uint64_t size;
-    uint64_t erased_by, trimmed_by; /* entries; 0: none */
-    uint64_t settled_by;            /* of a prepare, which the next erasure then empties */
+    uint64_t erased_by, trimmed_by; /* the idx of the deleting entry; 0: none */
+    uint64_t settled_by;            /* the idx that settles this prepare; 0: it is no prepare */
     int64_t committed_ms;
-    int64_t emptied_ms; /* first on any replica; 0: never */
-    /* For the oracles. */
+    int64_t emptied_ms; /* when the first replica emptied the entry; 0: none has */
+    /* The oracles note whether the entry was ever uploaded, and whether that was before any replica
+     * emptied it. */
     bool was_stored, had_content;
 };
 
+/* A log. History 0 is the store's, and history 1 is that of its copy. */
 struct history {
-    struct entry entries[ENTRIES_MAX + 1]; /* by idx */
-    uint64_t last, position;
-    uint64_t shared_idx; /* with the first history */
-    uint64_t latest_cut; /* that the storage has had */
+    struct entry entries[ENTRIES_MAX + 1]; /* indexed by idx, from 1 */
+    uint64_t last, position;               /* the last idx, and the store's highest position */
+    uint64_t shared_idx;                   /* the last entry in common with history 0 */
+    uint64_t latest_cut;                   /* the highest cut that was ever uploaded */
 };
 
 /* How far a replica has compacted, and so what an object that was read from it lacks. */
@@ -55,6 +62,7 @@ struct edition {
     uint64_t erased_idx, trimmed_idx;
 };
 
+/* An object or a marker in the storage. */
 struct stored {
     char name[OBJECT_NAME_SIZE];
     struct object_name object; /* zeroed for a marker */
@@ -64,12 +72,14 @@ struct stored {
     enum damage damage;
 };
 
+/* A deleted object that a storage with versioning keeps until expires_ms. */
 struct old_version {
     const char *folder;
-    struct stored stored; /* in a foreign folder, it has only a name */
+    struct stored stored; /* only the name is set outside OWN_FOLDER */
     int64_t deleted_ms, expires_ms;
 };
 
+/* A put or a delete, which takes effect at at_ms. */
 struct request {
     int64_t at_ms;
     bool deletes;
@@ -82,13 +92,13 @@ struct worker {
     int64_t wake_ms;
     struct dispatch_task task;
     struct step step;
-    int64_t read_ms;        /* an upload has read the log by then; 0: that is over */
-    struct edition edition; /* that it has read */
+    int64_t read_ms;        /* when an upload finishes reading the log; 0: it isn't reading */
+    struct edition edition; /* the replica's edition when the upload read the log */
     bool has_sent;
     struct reading reading;
     struct listing listing;
     struct version_page versions;
-    char listed_to[OBJECT_NAME_SIZE];
+    char listed_to[OBJECT_NAME_SIZE]; /* the key at which a listing's first page ends */
     enum err err;
 };
 
@@ -96,19 +106,19 @@ struct node {
     /* The replica. */
     unsigned history;
     struct edition edition;
-    struct rec_archive_point point; /* the last one that it has told */
-    int64_t leads_until_ms;         /* it believes so; INT64_MAX: it does lead */
-    /* Its archived. */
+    struct rec_archive_point point; /* the term and commit index that it last reported */
+    int64_t leads_until_ms;         /* when it learns that it is deposed; INT64_MAX: it leads */
+    /* The node's archived process. */
     bool runs;
-    int64_t stop_until_ms;  /* 0: it doesn't stop */
-    uint64_t stop_position; /* of the store, when the stop began */
+    int64_t stop_until_ms;  /* the deadline of a graceful stop; 0: it isn't stopping */
+    uint64_t stop_position; /* the store's position when the stop began */
     bool has_company;       /* the other nodes stop too */
     struct rounds rounds;
     int64_t rounds_ms;
     struct dispatch dispatch;
     bool has_shipper;
     struct bucket_shipper shipper;
-    struct edition told;
+    struct edition told; /* the last edition that the planner was told of */
     struct worker workers[PLAN_SLOTS];
 };
 
@@ -119,6 +129,8 @@ struct world {
     const char *failure;
     int64_t now_ms;
 
+    /* has_fork: a copy of the store writes to the archive. has_losses: the storage loses or
+     * corrupts objects. */
     bool has_faults, has_fork, has_deletions, has_losses;
     bool has_laggards; /* only leaders compact, and lead long enough to confirm it */
     bool has_appends;
@@ -126,26 +138,26 @@ struct world {
     bool rotates_keys;       /* while faults last, each start of archived takes either key */
     int64_t outage_until_ms; /* all requests fail */
     enum obstacle obstacle;
-    bool obstacle_hangs; /* its requests fail only after a long time */
-    int64_t obstacle_ms; /* when it last made one fail */
-    uint64_t keeps_ms;
-    int64_t undo_ms;
+    bool obstacle_hangs; /* the obstacle's requests fail only after a long time */
+    int64_t obstacle_ms; /* when the obstacle last failed a request */
+    uint64_t keeps_ms;   /* how long the storage is declared to keep deleted objects */
+    int64_t undo_ms;     /* how long the archive must keep deleted content */
     struct history histories[2];
     struct node nodes[NODES];
     unsigned leader;
-    bool was_stop_complete; /* the last one */
+    bool was_stop_complete; /* the last graceful stop reported a complete archive */
     uint64_t term;
 
     struct buf objects;  /* struct stored */
-    struct buf requests; /* struct request: on their way */
+    struct buf requests; /* struct request: in flight */
     enum versioning versioning;
     struct buf old_versions;       /* struct old_version, also those that have expired */
-    int64_t generation_expires_ms; /* the versions of a removed one */
+    int64_t generation_expires_ms; /* when the old versions of a removed generation expire */
     uint64_t puts, lists, version_lists, fetches;
-    bool has_frozen;
+    bool has_frozen; /* a fault has moved objects to a cold storage class */
     struct recovery_point point;
     int64_t point_told_ms, faults_until_ms;
-    uint64_t confirmed_idx; /* the highest erasure that a leader has called gone */
+    uint64_t confirmed_idx; /* the highest erasure that a leader has reported as complete */
 };
 
 static inline uint64_t draw(struct world *world, uint64_t bound)
@@ -173,6 +185,7 @@ static inline struct stored *stored_at(const struct world *world, size_t i)
 void log_append(struct world *world, struct history *history);
 void log_compact(struct world *world, struct node *node);
 bool log_has_content(const struct entry *entry, struct edition edition);
+/* Stands in for the log's hash chain at idx, under this encryption key. */
 uint64_t log_chain(const struct world *world, unsigned history, uint64_t idx, uint64_t key_id);
 struct reading log_read(const struct world *world, const struct node *node,
                         const struct step *step);
@@ -182,11 +195,11 @@ void node_lead(struct world *world, struct node *node);
 /* The leader stops gracefully, and then another node leads. */
 void node_stop(struct world *world, struct node *node);
 void node_exit(struct node *node);
-/* Returns the time of its next turn. */
+/* Runs the node's archived, and returns the time of its next turn. */
 int64_t node_turn(struct world *world, struct node *node);
 
 /* --- worker.c --- */
-/* Returns the time of its next turn. */
+/* Ends and begins the steps of the node's workers. Returns the time of their next turn. */
 int64_t worker_turn(struct world *world, struct node *node);
 /* Carries out the requests that are due. */
 void storage_turn(struct world *world);
@@ -197,7 +210,9 @@ void versions_on_removed(struct world *world, const struct stored *stored);
 void versions_list(struct world *world, const char *after, struct version_page *page);
 
 /* --- health.c --- */
+/* Injects one fault: objects are lost, or become corrupt, unreadable or cold. */
 void health_damage(struct world *world);
+/* Returns what the scrub finds when it reads the object back. */
 enum damage health_fetch(const struct world *world, const struct object_name *name);
 void health_on_report(struct world *world, const struct shipper_report *report);
 void health_at_rest(struct world *world);
@@ -206,13 +221,14 @@ void health_at_rest(struct world *world);
 void oracle_on_change(struct world *world);
 void oracle_on_put(struct world *world, const struct stored *stored);
 void oracle_on_report(struct world *world, const struct rec_shipped_bucket *report);
-/* The leader takes its listing to have all objects that matter to the erasures up to this entry. */
+/* The leader takes a listing as proof for the erasures up to erased_idx. Checks that no upload in
+ * flight has their content. */
 void oracle_on_listed(struct world *world, uint64_t erased_idx);
-/* As the supervisor concludes it. */
+/* Checks that a restore has the events of a stop that the supervisor would call complete. */
 void oracle_on_stop(struct world *world, const struct node *node);
-/* Only the obstacle is left, and appends go on. */
+/* Checks that the archive keeps up with appends while the obstacle is the only fault. */
 void oracle_on_calm(struct world *world);
-/* The same, after a long time. */
+/* Checks, after a long time with only the obstacle, that other merges and deletions went on. */
 void oracle_beside_obstacle(struct world *world);
-/* The faults have ended, and enough time has passed. */
+/* Checks that the archive is complete and compact, long after all faults have ended. */
 void oracle_at_rest(struct world *world);

@@ -4,12 +4,13 @@
 #include "proto/groups.h"
 #include "tests/sim/cluster/model.h"
 
-/* Each group has the name CL_GROUP_NAME, and begins with the first event of its key. */
+/* Each group has the name CL_GROUP_NAME. Its key selects the events that it reads, and it begins
+ * with the first of them. */
 enum cl_group {
     CL_GROUP_OF_ALL,
     CL_GROUP_OF_CATEGORY,  /* the streams long-... */
     CL_GROUP_OF_PARTITION, /* the partition of the model's first stream */
-    CL_GROUP_OF_STREAM,    /* that stream: the only group without order and leases */
+    CL_GROUP_OF_STREAM,    /* the first stream; the only group without order and leases */
     CL_GROUP_OF_TAG,       /* only in seeds with tags */
     CL_GROUPS
 };
@@ -25,9 +26,11 @@ static inline uint32_t cl_group_count(const struct model *model)
 
 void cl_group_print_key(const struct model *model, enum cl_group group, struct buf *out);
 enum cl_group cl_group_by_key(const struct model *model, struct span key);
+/* Tells whether event i of the transaction belongs to the group. */
 bool cl_group_shows(const struct model *model, enum cl_group group, const struct tx *tx,
                     uint32_t i);
 
+/* Returns the event's address in the group: its partition, and its version or sequence. */
 static inline struct group_place cl_group_place(enum cl_group group,
                                                 const struct rec_stored_event *event)
 {

@@ -127,7 +127,7 @@ static void on_heard(void *ctx, uint64_t unused)
         return;
     node->wanted = cl_has(node->cluster, CL_ZONES) ? cl_zones_wanted(node) : node->cluster->wanted;
     if (bucket != NULL && raft_is_alone(bucket->raft))
-        cl_node_stop(node); /* it ran alone, and restarts as a replica */
+        cl_node_stop(node); /* an unreplicated bucket restarts as a replica */
     else if (node->state == CL_UP)
         cl_grow_on_up(node);
 }

@@ -7,21 +7,21 @@
 
 struct neighbour_link {
     struct cl_neighbour *neighbour;
-    struct buf requests, replies; /* on their way */
+    struct buf requests, replies; /* messages in flight */
     uint64_t number;              /* counts its netd's starts; older timers are void */
-    bool follows;
+    bool follows;                 /* netd subscribes to the neighbour's events */
 };
 
 struct cl_neighbour {
     struct cluster *cluster;
     struct prng prng;
-    uint64_t high;
+    uint64_t high;        /* the highest position that is used or closed */
     struct buf positions; /* uint64_t, by sequence */
     struct neighbour_link links[CL_CLIENTS_MAX];
     /* The rest serves transactions. */
-    uint64_t away_until_ns; /* no request is taken before this time */
-    uint64_t lengths[NEIGHBOUR_KEYS];
-    struct buf holds, line, parts;
+    uint64_t away_until_ns;           /* no request is taken before this time */
+    uint64_t lengths[NEIGHBOUR_KEYS]; /* the length of each key's stream */
+    struct buf holds, line, parts;    /* open prepares, waiting requests, and stored writes */
     uint64_t holds_begun;
 };
 

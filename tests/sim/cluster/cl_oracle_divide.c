@@ -26,7 +26,7 @@
 struct live_entry {
     struct entry_head head;
     uint64_t position, begun_ms;
-    size_t at, len; /* in bytes */
+    size_t at, len; /* the entry's range in whole_log.bytes */
 };
 
 struct whole_log {

@@ -86,7 +86,7 @@ void oracle_delete_step(struct oracle *oracle, uint32_t node)
     else if (idx > 0 && repairs)
         search_bytes(&(struct search){oracle, node, claimed}, REPAIR_FILE,
                      sim_disk_peek(oracle->cluster->nodes[node].node.disk, REPAIR_FILE));
-    /* Until its repair, a log may lack anything. */
+    /* A corrupt log may lack any entry until it is repaired. */
     if (!self->was_damaged && (idx != self->searched_idx || self->boots != self->searched_boots))
         compare_runs(oracle, node);
     self->searched_idx = idx;
@@ -128,7 +128,7 @@ bool oracle_erasures_are_done(struct oracle *oracle)
             oracle_fail(oracle, "erased in time",
                         "node %u has erased up to idx %lu of %lu after %lu ms of rest", node,
                         state->erased_idx, idx, waited_ns / MS);
-        cluster->end_ns = oracle_now(oracle); /* this wait has its own bound */
+        cluster->end_ns = oracle_now(oracle); /* the check above limits this wait */
         return false;
     }
     return true;

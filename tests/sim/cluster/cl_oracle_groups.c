@@ -25,25 +25,25 @@
 #include "common/assert.h"
 #include "tests/sim/cluster/cl_oracle.h"
 
-/* What has happened to an event in a group. Times are 0 where nothing has. */
+/* The history of an event in a group. A time is 0 until its step has happened. */
 struct fate {
-    uint64_t acks;            /* requests that came to acknowledge it ... */
-    uint64_t first_ack_ns;    /* ... and when the first one did */
-    uint64_t acknowledged_ns; /* an answer said that it is */
+    uint64_t acks;            /* the number of requests to acknowledge it */
+    uint64_t first_ack_ns;    /* when the first of them arrived */
+    uint64_t acknowledged_ns; /* when a reply first confirmed the acknowledgement */
     uint32_t effect;          /* the transaction that it was acknowledged with, + 1 */
     uint32_t consumers;       /* a bit for each client that got it */
     bool loose;               /* a request named it, and may have taken it from its consumer */
-    uint64_t token;           /* of the last request that was answered with it, ... */
-    uint64_t asked_ns;        /* ... which came then */
+    uint64_t token;           /* identifies the last request that it was delivered to */
+    uint64_t asked_ns;        /* when that request arrived */
 };
 
-/* An answer gave an event of an ordered group. It is judged when the log is known. */
+/* A delivery of an event of an ordered group. It is checked when the log is known. */
 struct giving {
     enum cl_group group;
     struct group_place place;
-    uint64_t from; /* behind the event of its partition key that stood before it in the answer */
+    uint64_t from; /* the sequence after the reply's previous event with the same partition key */
     uint64_t time_ns;
-    uint64_t committed; /* events of its partition then */
+    uint64_t committed; /* the number of committed events in its partition at time_ns */
 };
 
 static struct fate *fate_of(struct oracle *oracle, enum cl_group group, struct group_place place);
@@ -202,7 +202,7 @@ void oracle_group_failed(struct oracle *oracle, const struct oracle_op *op,
     bool damage = oracle->nodes[op->node].was_damaged ||
                   oracle->cluster->nodes[op->node].node.read_errors_seen;
     bool unreadable = err == ERR_READ || err == ERR_CORRUPT || err == ERR_READONLY;
-    /* What one read changes fits into a segment, but not into the tiny ones of the simulator. */
+    /* A read's changes to a group fit into a real segment, but not always into a tiny one. */
     bool tiny = oracle->cluster->swarm.config.segment_bytes < SEGMENT_SIZE_MIN / 2;
     if (err == ERR_MAXSIZE && op->mode == GROUP_READ && tiny)
         return;

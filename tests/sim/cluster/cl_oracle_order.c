@@ -18,8 +18,8 @@
 
 struct ordered_event {
     uint64_t position;
-    uint32_t tx, event; /* NO_TX: of the neighbour */
-    uint64_t number;    /* as in struct order_causes */
+    uint32_t tx, event; /* NO_TX: the event is the neighbour's */
+    uint64_t number;    /* see order_causes.number */
 };
 
 static void see_position(struct oracle *oracle, struct tx *tx, uint32_t i, uint64_t position);

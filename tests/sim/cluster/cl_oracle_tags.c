@@ -23,7 +23,7 @@ struct page {
     /* The page must reflect the deletions below the first watermark, and may reflect those below
      * the second. */
     uint64_t deleted_least, deleted_most;
-    size_t found_at, found_count; /* in oracle_tags.found */
+    size_t found_at, found_count; /* the page's range in oracle_tags.found */
 };
 
 static void judge_page(struct oracle *oracle, const struct page *page);

@@ -56,7 +56,7 @@ void readers_turn(struct cl_client *client)
             reader_seek(&reader->reader, reader->reader.config.range);
             take_events(reader);
         } else if (reader->is_open && !begins && reader->reader.idle.is_asleep) {
-            take_events(reader); /* as a subscription does to tell its position */
+            take_events(reader); /* a subscription does this to report its position */
         } else if (!reader->is_open &&
                    (begins ? prng_chance(prng, BEGIN_CHANCE) : !works && i == 0)) {
             begin(reader, i == 0);

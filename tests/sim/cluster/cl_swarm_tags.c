@@ -15,7 +15,7 @@
 
 enum need {
     NEEDS_FAR = 1 << 0,        /* a tiny budget */
-    NEEDS_COLLISIONS = 1 << 1, /* of terms */
+    NEEDS_COLLISIONS = 1 << 1, /* hashes of tags collide */
     NEEDS_CUTS = 1 << 2,       /* leaders lose their uncommitted entries */
     NEEDS_LOST_INDEXES = 1 << 3,
     NEEDS_ERASURES = 1 << 4,

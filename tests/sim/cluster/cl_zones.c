@@ -17,13 +17,13 @@
 
 #define ZONES       3U
 #define COPIES      3U
-#define BUCKETS_MAX 32U /* that are placed; one of them runs */
+#define BUCKETS_MAX 32U /* the most buckets that are placed; only one of them runs */
 #define TICK_MS     100U
 #define STEP_NS_MAX (120 * SECOND)
 
 struct member {
     char zone[2];
-    struct config config; /* its keys; node.zone is empty at first */
+    struct config config; /* the node's settings; node.zone is empty at first */
     struct roster roster;
     struct ranks ranks;
     struct cl_nodes wanted;

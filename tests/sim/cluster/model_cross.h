@@ -15,10 +15,10 @@ struct cross_key {
     bool writes;
     /* The rest is used only for a key of the neighbour. */
     bool watches;
-    uint64_t length;
+    uint64_t length; /* the stream length that the watch expects */
     struct uuid event_id;
-    uint64_t position; /* 0: not stored */
-    struct uuid stored_by;
+    uint64_t position;     /* 0: not stored */
+    struct uuid stored_by; /* the transaction id that the event was stored with */
 };
 
 struct cross {
@@ -28,12 +28,12 @@ struct cross {
     struct buf acks;
     bool invalid; /* must be refused whatever is stored */
     bool borrows; /* some of its parts are those of earlier transactions: it must be refused */
-    bool may_be_repeat;  /* ... unless that is its only part */
+    bool may_be_repeat;  /* the only part is borrowed, so it may pass as a retry instead */
     bool acked;          /* a user was told that it is stored */
-    bool uncertain;      /* ... that the outcome is unknown, or nothing */
+    bool uncertain;      /* a user got no reply, or was told that the outcome is unknown */
     bool old;            /* made before old copies of the disks were put back */
-    uint64_t refused_ns; /* when the last call began that was refused for what is stored */
-    bool committed;      /* as the logs show at the end */
+    uint64_t refused_ns; /* when the last call began that got CHANGED, WRONGVER or INVALID */
+    bool committed;      /* set from the logs at the end of the run */
     /* The time of the commit, and the real bucket's committed idx then. 0: not known. */
     uint64_t commit_ns, commit_idx;
     struct uuid winner; /* the transaction id that its events have */
@@ -54,12 +54,13 @@ static inline struct cross *model_cross(const struct model *model, uint64_t inde
 
 /* Returns NULL if the transaction has no such key. */
 struct cross_key *cross_find_key(struct cross *cross, const struct uuid *key);
-/* Returns the key whose part is the commit record: the last with events, by bucket and then
- * value. */
+/* Returns the key whose part is the commit record: the last one with events, when the keys are
+ * sorted by bucket and then by value. */
 struct cross_key *cross_commit_key(struct cross *cross);
 
-/* The neighbour's keys, and ids of events that name their key and their transaction. */
+/* Makes a key of the neighbour. */
 struct uuid neighbour_key(uint32_t bucket, uint32_t number);
+/* Makes an event id that encodes the number of its key and the index of its transaction. */
 struct uuid neighbour_event_id(const struct uuid *key, uint32_t cross);
 /* Returns the number of the neighbour's key, given that key or the id of one of its events. */
 static inline uint32_t neighbour_key_number(const struct uuid *id)

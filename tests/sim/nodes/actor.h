@@ -17,7 +17,7 @@ struct actor {
     uint64_t waits; /* numbers the waits, so that a late wake-up is void */
     uint32_t number, node;
     bool is_dismissed;             /* the actor waits for no reply any more */
-    uint64_t patience_ns;          /* for a reply */
+    uint64_t patience_ns;          /* the timeout for a reply */
     struct socket *socket;         /* NULL: the next command connects */
     uint64_t seen[ORACLE_STREAMS]; /* stream lengths seen on this connection */
     struct buf reply;
@@ -27,7 +27,7 @@ struct actor {
 /* An event in a reply. */
 struct entry {
     struct span id, type;
-    uint32_t stream; /* as its payload says */
+    uint32_t stream; /* the oracle's number of the stream; the payload has it and the token */
     uint64_t version, token, timestamp;
 };
 
@@ -37,15 +37,16 @@ void actor_sleep(struct actor *actor, uint64_t ns);
 void actor_disconnect(struct actor *actor);
 /* Sends a command whose words are separated by blanks, without waiting. */
 void actor_send(struct actor *actor, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Waits for the next reply. False: it is an error, or none came and the connection is gone. */
+/* Waits for the next reply. Returns false if that is an error, or if none comes, in which case the
+ * actor disconnects. The errors ERR, INVALIDARG and READERR fail the run. */
 bool actor_read(struct actor *actor);
 /* Sends a command, and waits for the next reply. */
 #define actor_ask(actor, ...) (actor_send((actor), __VA_ARGS__), actor_read(actor))
-/* The last reply is an error with this code. */
+/* Tells whether the last reply is an error with this code. */
 bool actor_got(const struct actor *actor, const char *code);
 /* The first item of the last reply. */
 struct resp_item actor_item(const struct actor *actor);
-/* The value of this name in the map that the last reply is. */
+/* Returns the value of the field `name` in the last reply, which must have that field. */
 const struct resp_item *actor_value(const struct actor *actor, const char *name);
-/* The events of the last reply, one by one. *at begins at 0. */
+/* Iterates over the events of the last reply, and returns false at their end. *at begins at 0. */
 bool actor_next_entry(const struct actor *actor, size_t *at, struct entry *ret_entry);

@@ -15,7 +15,7 @@
 #define RECENT 4U
 
 struct deadline {
-    uint64_t length; /* of the stream, as acknowledged */
+    uint64_t length; /* the stream's acknowledged length */
     bool may_be_trimmed;
 };
 

@@ -20,7 +20,7 @@
  * next strikes meet one. */
 #define HALF_ALIVE_NS_MAX (5 * SECOND)
 #define FAST_BYTES_PER_S  125000000U
-/* These count the seeds in a million that have a certain lasting fault, a certain overload, or a
+/* The chances, in millionths, that a seed has a certain lasting fault, a certain overload, or a
  * split. Overloads take long to simulate. */
 #define LASTING_CHANCE  30000U
 #define OVERLOAD_CHANCE 2000U

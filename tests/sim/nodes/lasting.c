@@ -18,7 +18,7 @@
 #include "bucketd/core/stalls.h"
 #include "tests/sim/nodes/roles.h"
 
-/* These are the times for the cluster to adapt to a fault, and for each measurement. */
+/* The times for the cluster to adapt to a fault, and for each measurement. */
 #define ADAPT_NS   (5 * SECOND)
 #define MEASURE_NS (8 * SECOND)
 #define BRIEF_NS   (2 * SECOND)
@@ -138,7 +138,7 @@ static uint32_t leader_of_first_bucket(const struct world *world)
     return node;
 }
 
-/* Until the cluster has found out what is wrong, probes needn't get on. */
+/* Lets time pass in which probes needn't make progress, so that the cluster can detect a fault. */
 static void pass_unjudged(struct world *world, uint64_t ns)
 {
     world->judged_since_ns = 0;

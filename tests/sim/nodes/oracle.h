@@ -18,17 +18,17 @@ struct sent {
     uint32_t stream;
     uint64_t version; /* UINT64_MAX: nobody has seen it */
     bool is_refused;
-    uint64_t other;          /* the second event of its transfer; 0: none */
-    int64_t amount, balance; /* of an account: by this event, and after it */
+    uint64_t other;          /* the token of the other event of its transfer; 0: none */
+    int64_t amount, balance; /* the event's change to its account, and the balance after it */
     /* The rest concerns the consumer group. */
-    bool is_handled;          /* its XACK was sent */
-    uint64_t acknowledged_ns; /* when that was answered; 0: it wasn't */
+    bool is_handled;          /* a consumer has sent XACK for the event */
+    uint64_t acknowledged_ns; /* when the XACK got its reply; 0: it got none */
 };
 
 struct known_stream {
     char name[24];
     struct buf tokens;                       /* uint64_t by version; 0: not seen yet */
-    uint64_t acknowledged[ORACLE_NODES_MAX]; /* its length, by the replies of each node */
+    uint64_t acknowledged[ORACLE_NODES_MAX]; /* the stream length that each node has acknowledged */
 };
 
 /* Faults have kept a replica from a quorum, with no break that was long enough to recover. */
@@ -62,6 +62,6 @@ void oracle_on_outage(struct oracle *oracle, uint32_t partition, uint32_t node, 
 /* Tells whether an outage has lasted so long that the manual allows stale reads of the
  * partition. */
 bool oracle_allows_stale(const struct oracle *oracle, uint32_t partition, uint64_t now_ns);
-/* Call this when all events were seen. It checks that transfers are whole, and that each has built
+/* Call this when all events were seen. It checks that transfers are atomic, and that each has built
  * on the balance before it. Returns their number. */
 uint64_t oracle_check_bank(struct oracle *oracle);

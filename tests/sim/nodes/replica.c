@@ -20,15 +20,15 @@
 #include "tests/sim/nodes/world.h"
 #include "tests/sim/planted/planted.h"
 
-#define SHELF_RING_BYTES (96U << 10) /* with its table */
+#define SHELF_RING_BYTES (96U << 10) /* the read cache's ring, including its table */
 #define OPEN_FILES       1024U
 #define SHELF_ALIGNMENT  4096U
 
 struct links {
     struct process *process;
     struct links_callbacks callbacks;
-    struct buf urgent[2 * BUCKET_COUNT_MAX], other[2 * BUCKET_COUNT_MAX]; /* by slot */
-    size_t patient_bytes[2 * BUCKET_COUNT_MAX]; /* of the urgent messages: they may wait */
+    struct buf urgent[2 * BUCKET_COUNT_MAX], other[2 * BUCKET_COUNT_MAX]; /* indexed by slot */
+    size_t patient_bytes[2 * BUCKET_COUNT_MAX]; /* the bytes of `urgent` that may wait */
 };
 
 static void replica_init(struct replica *replica);

@@ -28,8 +28,8 @@
  */
 #define PROGRESS_NS       (5 * SECOND)
 #define PROBE_PATIENCE_NS SECOND
-/* This is longer than the end of a run waits for a delivery, so that only a wake-up by the bucket
- * can end a blocked read in time. */
+/* A blocked read's timeout. The end of a run waits less long for a delivery, so only a wake-up by
+ * the bucket can end the read in time. */
 #define LONG_BLOCK_MS 20000U
 #define ID_LEN        48U
 

@@ -8,7 +8,7 @@
 
 #define PADDING_BYTES_MAX 20000U
 
-/* What the clocks of all buckets show. */
+/* Returns the time of day, which is the same on the clocks of all buckets. */
 static inline uint64_t time_of_day_ms(const struct actor *actor)
 {
     return NODE_EPOCH_MS + actor->world->sched.now_ns / MS;
@@ -31,6 +31,7 @@ static inline uint32_t probe_stream(uint64_t number)
     return ORACLE_ORDERS + ORACLE_ACCOUNTS + (uint32_t)(number % ORACLE_PROBES);
 }
 
+/* Sleeps for a random time, below either 1 ms or ns_max. */
 void roles_think(struct actor *actor, uint64_t ns_max);
 /* Moves the client to a random node, now and then. */
 void roles_wander(struct actor *actor);

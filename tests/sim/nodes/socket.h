@@ -5,12 +5,12 @@
 #include "tests/sim/nodes/world.h"
 
 struct socket {
-    struct socket *next; /* of its process */
+    struct socket *next; /* the next one in process->sockets */
     struct process *process;
     struct client *client; /* NULL: netd has closed it */
     struct buf to_node, to_client;
-    bool is_closed; /* by the client */
-    bool plans_poll;
+    bool is_closed;  /* the client has closed it */
+    bool plans_poll; /* netd's next poll of the socket is scheduled */
     /* Called when bytes have come for the client, or netd has closed the connection. */
     void (*on_news)(void *ctx);
     void *ctx;

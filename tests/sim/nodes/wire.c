@@ -17,8 +17,8 @@
 
 #define SOCKET_BYTES (256U << 10)
 #define SMALL_MTU    1400U
-/* These times are as in netd/peers/wire.c and dial.c: for bytes that nobody acknowledges, and
- * between tries to connect. */
+/* The timeout for unacknowledged bytes, and the delays between attempts to connect. They follow
+ * netd/peers/wire.c and dial.c. */
 #define USER_TIMEOUT_NS (2 * SECOND)
 #define DIAL_NS         SECOND
 #define PAUSE_NS        (100 * MS)

@@ -1,10 +1,10 @@
-/* Whole nodes in one thread, with virtual time: each runs netd's core with its own wiring, and a
- * real bucket core for each of its replicas. Clients speak RESP, and are judged only by their
- * replies.
+/* Simulates whole nodes in one thread, with virtual time. Each runs netd's real core, and a real
+ * bucket core for each of its replicas. Clients speak RESP, and check the replies that they get. A
+ * *turn* is one event-loop iteration of a process.
  *
  *   world.c    a seed from its first to its last event: begin here
  *   faults.c   what breaks, and when
- *   lasting.c  what is half alive for long, and the oracle of progress
+ *   lasting.c  lasting partial failures and overloads, and the oracle of progress
  *   splits.c   an operator who adds buckets, and faults that aim at that split
  *   machine.c  a node: its supervisor, and the turns of its netd
  *   staging.c  the supervisor's part in a split
@@ -48,20 +48,20 @@
                           .sync_ns_max = 2 * MS,                                                   \
                           .threads = 4})
 
-/* A seed draws some classes for its storm of short faults, and now and then one that lasts. --with
- * asks for both. */
+/* A seed draws some classes for its *storm*, a period of short faults, and now and then one for a
+ * lasting fault. --with selects a class for both. */
 enum fault_class {
     FAULT_KILL_BUCKET,
     FAULT_KILL_NETD,
     FAULT_POWER_CUT,
     FAULT_PARTITION, /* a node reaches no other one */
-    /* What is half alive. While it lasts, clients must make progress. */
+    /* Partial failures. Clients must make progress while one lasts. */
     FAULT_HUNG_DISK,
     FAULT_SLOW_DISK,
     FAULT_CUT_LINK,
     FAULT_HUNG_READS,
     FAULT_SMALL_MTU, /* a link loses large frames */
-    /* Overloads, which come in no storm. */
+    /* Overloads, which are never part of a storm. */
     FAULT_SLOW_LINK,
     FAULT_HOT_KEY,
     FAULT_MANY_APPENDS,
@@ -69,11 +69,11 @@ enum fault_class {
     FAULT_BUSY_GROUP,
     FAULT_ALL_PAGES,
     FAULT_LARGE_EVENT,
-    FAULT_CORRUPT, /* as rare as these: the sealed segments of one node */
+    FAULT_CORRUPT, /* corrupts the sealed segments of one node; as rare as an overload */
     /* The store gets more buckets. The classes after this one come only with that. */
     FAULT_SPLIT,
     FAULT_FULL_DISK,
-    FAULT_LOST_DISK, /* an empty node with the first settings replaces one */
+    FAULT_LOST_DISK, /* an empty node with the initial settings replaces a node */
     FAULT_FLIPPED_BIT,
     FAULT_CLASSES
 };
@@ -82,14 +82,14 @@ extern const char *const fault_names[FAULT_CLASSES];
 struct options {
     uint64_t seed;
     bool trace;
-    bool has_workers; /* instead of the other clients, and without overloads */
+    bool has_workers; /* --workers: other clients run, and no overload is drawn */
     int plant;        /* enum planted */
     bool with[FAULT_CLASSES], without[FAULT_CLASSES];
 };
 
 struct totals {
     uint64_t hash, virtual_ns, commands, errors, events, transfers, kills, cuts, stalls;
-    uint64_t switches, cancels, rounds, disks, erasures; /* of splits */
+    uint64_t switches, cancels, rounds, disks, erasures; /* counted in seeds with splits */
 };
 
 /* One incarnation of a node's netd. */
@@ -103,7 +103,7 @@ struct process {
     struct peer_wire *wire; /* NULL: a single node */
     struct socket *sockets;
     struct buf to_supervisor;
-    uint64_t turn_ns; /* of the next one that is planned; 0: none is */
+    uint64_t turn_ns; /* when the next turn is scheduled; 0: none is */
     uint64_t turns;
     bool has_ended;
 };
@@ -111,22 +111,24 @@ struct process {
 struct replica {
     struct machine *machine;
     uint32_t bucket, bucket_count;
+    /* is_placed: the replica belongs on this node. is_staged: it is a split's child, and serves no
+     * clients yet. */
     bool is_placed, is_staged, had_log;
     struct node process;
     struct relay relay;
     struct report report;
-    struct shelf shelf;
-    uint32_t link; /* to netd; 0: none */
+    struct shelf shelf; /* the shared-memory read cache */
+    uint32_t link;      /* the id of the link to netd; 0: none */
     struct buf from_netd, to_netd;
-    bool plans_turn, plans_delivery;
+    bool plans_turn, plans_delivery; /* a turn, or a delivery of to_netd, is scheduled */
 };
 
-/* What a supervisor knows of splits. */
+/* A supervisor's state of splits, which replace the buckets (parents) with more (children). */
 struct staging {
-    struct split_state state; /* as in meta.json */
+    struct split_state state; /* the durable state, which stands for meta.json */
     struct buf packed;        /* the bytes of its plan */
     struct buf offered;       /* netd's last split_plan, until the next turn */
-    struct buf told;          /* the last split_stored */
+    struct buf told;          /* the last split_stored message to netd */
     struct buf failure;
     struct replica *previous; /* the parents, until they are removed */
     uint32_t previous_count;
@@ -134,13 +136,14 @@ struct staging {
     uint64_t stalled_until_ns;
 };
 
+/* A node, with the state that survives restarts of its processes. */
 struct machine {
     struct world *world;
     uint32_t index;
     struct log log;
-    uint64_t clock_ns, skew_ns; /* of its monotonic clock, and of its time of day */
+    uint64_t clock_ns, skew_ns; /* the offsets of its monotonic clock and of its time of day */
     uint64_t boots, age_ms, format, generation;
-    struct roster roster; /* as in meta.json */
+    struct roster roster; /* the durable membership list */
     bool is_off, is_disk_full, has_lost_disk;
     bool is_killed; /* while it is off: only its processes are gone, and its kernel answers */
     struct process *process; /* NULL: no netd runs */
@@ -150,7 +153,7 @@ struct machine {
     struct staging staging;
 };
 
-/* From one node to another. */
+/* One direction of the network between two nodes. */
 struct path {
     bool is_cut, has_small_mtu;
     uint64_t bytes_per_s;
@@ -159,41 +162,43 @@ struct path {
 enum phase {
     PHASE_WORK,
     PHASE_DRAIN,  /* faults and appends end */
-    PHASE_AUDITED /* all events are known, and readers must come to its end */
+    PHASE_AUDITED /* all events are known, and readers must reach the last one */
 };
 
+/* A *crowd* is a set of clients that repeat one operation, to measure throughput. */
 enum crowd_kind {
     CROWD_STEADY,      /* small appends to all buckets, on all nodes */
-    CROWD_APPENDS,     /* large ones */
+    CROWD_APPENDS,     /* large appends */
     CROWD_KEYS,        /* transactions on two keys, on all nodes */
-    CROWD_FAR_LOADS,   /* bytes of streams that the node has no replica of */
-    CROWD_OLD_LOADS,   /* from anywhere in a stream's history */
-    CROWD_ALL,         /* bytes of pages of `$all` */
+    CROWD_FAR_LOADS,   /* reads of streams that the node has no replica of; counts bytes */
+    CROWD_OLD_LOADS,   /* reads at random versions of a stream */
+    CROWD_ALL,         /* reads of pages of `$all`; counts bytes */
     CROWD_GROUP,       /* jobs of one queue, on all nodes */
-    CROWD_LARGE_EVENT, /* appends it, reads it at any node, and leaves */
+    CROWD_LARGE_EVENT, /* a client appends one large event, reads it at any node, and ends */
 };
 
 /* The operator's side of a seed's splits. */
 struct splits {
-    uint32_t wanted;  /* buckets */
-    uint32_t cancels; /* that are still to come */
+    uint32_t wanted;  /* the target number of buckets */
+    uint32_t cancels; /* how many more times the operator asks to cancel a plan */
+    /* An *ambush* is a fault that is aimed at a step of the split. Its chance is in millionths. */
     uint64_t requests, ambush_chance;
-    uint64_t revision; /* of the newest plan that any node has heard of */
-    bool is_open;      /* that plan */
+    uint64_t revision; /* the revision of the newest plan that any node has heard of */
+    bool is_open;      /* the newest plan is neither switched nor cancelled */
     bool is_calm;      /* the operator waits until the faults have ended */
     bool may_ambush, has_broken_disk, has_lost_data;
 };
 
-/* What the simulators that share these machines choose differently. Each function may be NULL. */
+/* The settings and hooks of a simulator that uses these machines. Each function may be NULL. */
 struct shape {
-    uint32_t partition_count, factor;
-    bool ticks_wait; /* for company on the links to the buckets, as in the product */
-    /* Has the last word on a node's configuration. */
+    uint32_t partition_count, factor; /* `factor` is the replication factor */
+    bool ticks_wait; /* heartbeats to a bucket wait for other messages, as in the product */
+    /* Overrides a node's configuration, after the common settings are made. */
     void (*configure)(const struct world *world, struct config *config);
-    /* A replica is about to take messages from netd, or has taken them, within one turn. */
+    /* Called before and after a replica takes messages from netd, within one turn. */
     void (*on_input)(struct replica *replica, bool has_taken);
     void (*on_replica_turn)(struct replica *replica);
-    /* This frame leaves for another node. */
+    /* Called for each frame that the machine sends to another node. */
     void (*on_frame)(struct machine *machine, struct span frame);
 };
 
@@ -205,33 +210,36 @@ struct world {
     struct prng prng;
     struct fibers fibers;
     uint32_t node_count;
-    uint32_t bucket_count; /* as in the settings, until a seed's splits have ended */
+    uint32_t bucket_count; /* the initial count, until a seed's splits have ended */
     bool is_linearizable, faults[FAULT_CLASSES], lasting[FAULT_CLASSES];
     struct machine machines[MACHINES_MAX];
     struct path paths[MACHINES_MAX][MACHINES_MAX];
     struct oracle oracle;
     struct splits splits;
     struct fences fences;
-    struct buf jobs;      /* of queues.c */
-    struct buf transfers; /* of commits.c */
+    struct buf jobs;      /* owned by queues.c */
+    struct buf transfers; /* owned by commits.c */
     enum phase phase;
-    uint64_t judged_since_ns;              /* probes must make progress; 0: they needn't now */
+    /* *Probes* are clients that append and read in turn. They must make progress from this time on;
+     * 0 turns that check off. */
+    uint64_t judged_since_ns;
     uint64_t delivered_ns;                 /* when a consumer last got events */
-    uint32_t queued_reads, queued_appends; /* a bit for each node whose probe waits with a crowd */
+    uint32_t queued_reads, queued_appends; /* a bit for each node whose probe may be starved */
     bool is_stormy, is_overloaded;
     bool is_catching_up; /* a replica still lacks appends of a crowd that has left */
     enum crowd_kind crowd_kind;
     uint64_t crowd_patience_ns, crowd_work, filled_ns;
     struct buf crowd;         /* struct actor *: those that work now */
-    uint32_t actors, writers; /* that haven't ended */
+    uint32_t actors, writers; /* the running clients, and the writers among them */
     struct totals totals;
 };
 
-/* False: a violation, described in world->trace. */
+/* Runs one seed. Returns false after a violation, which world->trace describes. */
 bool world_run(struct world *world, const struct options *options);
-/* Virtual time passes, unless the run has failed. */
+/* Advances virtual time by `ns`, and runs what is due unless the run has failed. */
 void world_pass(struct world *world, uint64_t ns);
-/* After a calm: if the group has events, its consumers get some. */
+/* Fails the run if the consumer group has unhandled events, and its consumers get none in time.
+ * Call this after a period without faults. It may let time pass. */
 void world_expect_deliveries(struct world *world);
 /* Draws the latency of a wake-up, or of a message within a machine. */
 static inline uint64_t world_latency(struct world *world)
@@ -245,7 +253,7 @@ void faults_draw(struct world *world);
 void faults_run(struct world *world);
 /* Injects one fault of a storm. Returns how long it should last. */
 uint64_t faults_strike(struct world *world, enum fault_class fault, uint32_t node);
-/* FAULT_HUNG_DISK or FAULT_HUNG_READS, for that time; or FAULT_SLOW_DISK. */
+/* Injects FAULT_HUNG_DISK or FAULT_HUNG_READS for hang_ns, or FAULT_SLOW_DISK, which ignores it. */
 void faults_break_disk(struct world *world, enum fault_class fault, uint32_t node,
                        uint64_t hang_ns);
 /* Cuts the link to some other node, in one direction or both. */
@@ -258,21 +266,23 @@ void lasting_run(struct world *world, enum fault_class fault);
 
 /* --- splits.c --- */
 void splits_begin(struct world *world);
-/* The split isn't over yet, and its steps should still meet faults. */
+/* Tells whether the split is still running, and its steps should still meet faults. */
 bool splits_want_faults(const struct world *world);
-/* After the faults. */
+/* Lets time pass until the split ends, or fails the run. Call this after the faults. */
 void splits_await_end(struct world *world);
-/* A supervisor is told of this plan. */
+/* Records a plan that netd offers to the machine's supervisor. Fails the run if the plan is
+ * cancelled without a cause. */
 void splits_on_plan(struct machine *machine, const struct msg_split_plan *plan);
-/* The split has got on at this machine, so a fault may follow. */
+/* May schedule a fault. Call this when the split makes progress on the machine. */
 void splits_on_moment(struct machine *machine);
-/* The same when its replica of bucket 0 is the first to commit a step. */
+/* May schedule faults. Call this when the machine's replica of bucket 0 is the first to commit a
+ * step. */
 void splits_on_step(struct machine *machine);
 
 /* --- staging.c --- */
 void staging_init(struct machine *machine);
 void staging_on_plan(struct machine *machine, const struct msg_split_plan *plan);
-/* A new netd runs. */
+/* Tells a newly started netd which plan is stored. */
 void staging_on_netd(struct machine *machine);
 void staging_on_power_cut(struct machine *machine);
 
@@ -280,17 +290,18 @@ void staging_on_power_cut(struct machine *machine);
 void machine_init(struct world *world, uint32_t index);
 void machine_configure(const struct machine *machine, struct config *ret_config);
 struct child_args machine_next_args(struct machine *machine, uint32_t index);
-/* These end netd or all processes, which are started again after that time. */
+/* Kills netd, and restarts it after down_ns. */
 void machine_kill_netd(struct machine *machine, uint64_t down_ns);
+/* Ends all processes by a power cut, and restarts them after down_ns. */
 void machine_cut_power(struct machine *machine, uint64_t down_ns);
-/* All its processes end, until machine_start. */
+/* Ends all processes of the machine. They stay down until machine_start. */
 void machine_stop(struct machine *machine, enum node_end end);
 void machine_start(struct machine *machine);
-/* An empty node starts in its place after that time. */
+/* Replaces the node with an empty one, which starts after down_ns. */
 void machine_replace(struct machine *machine, uint64_t down_ns);
 void machine_set_disk_full(struct machine *machine, bool is_full);
 
-/* As netd numbers them: the buckets, and then the children. */
+/* Returns the number of *slots*, by which netd numbers the buckets and then a split's children. */
 static inline uint32_t machine_slots(const struct machine *machine)
 {
     return machine->bucket_count + machine->staged_count;
@@ -311,18 +322,18 @@ static inline struct process *process_of(struct netd_env *env)
 void process_wake(struct process *process);
 
 /* --- replica.c --- */
-/* The buckets of a store with this count, on empty disks. None is placed yet. */
+/* Returns a replica on an empty disk for each of bucket_count buckets. None is placed yet. */
 struct replica *replicas_new(struct machine *machine, uint32_t bucket_count);
-/* Makes it one of machine->replicas. It starts soon if it belongs on this node. */
+/* Puts an item of machine->replicas into service. It starts soon if it belongs on this node. */
 void replica_enter_service(struct replica *replica);
-/* Makes it one of machine->staged, the children of a split, and starts it now. */
+/* Starts an item of machine->staged now, as a child of a split. */
 void replica_stage(struct replica *replica);
-/* Kills its process, which isn't started again. */
+/* Kills the replica's process, which isn't started again. */
 void replica_retire(struct replica *replica);
 void replica_start(struct replica *replica);
-/* The bucket's leader asks this node to run it. */
+/* Places the replica on this node and starts it, as the bucket's leader has asked. */
 void replica_hold(struct replica *replica);
-/* A new netd runs, or the last one has ended. */
+/* Links the replica to a new netd, or drops the link to one that has ended. */
 void replica_on_netd(struct replica *replica);
 void replica_on_format(struct replica *replica);
 /* Shows the oracle and the fences what the replica's turn has done. */
@@ -335,16 +346,17 @@ void sockets_on_end(struct process *process);
 
 /* --- roles.c --- */
 void roles_begin(struct world *world);
-/* The consumers have got each event that anybody has seen. */
+/* Tells whether consumers have sent XACK for each event that any client has seen. */
 bool roles_have_handled_all(struct world *world);
 void roles_audit(struct world *world);
 
 /* --- crowds.c --- */
-/* So many more clients count what they complete in world->crowd_work. */
+/* Starts `count` more clients, which add what they complete to world->crowd_work. `node` applies
+ * only to the kinds that run on one node. */
 void crowd_grow(struct world *world, enum crowd_kind kind, uint32_t node, uint32_t count);
 /* Dismisses the crowd's clients, which close their connections at once. */
 void crowd_disperse(struct world *world);
-/* The node has no replica of the stream's bucket. */
+/* Tells whether the node has no replica of the stream's bucket. */
 bool crowd_is_far(const struct world *world, uint32_t node, uint32_t stream);
-/* Appends events for a crowd to load, whatever the storm has left. */
+/* Starts a client that appends events, so that a crowd has enough to read after any storm. */
 void crowd_fill(struct world *world, uint32_t node);

@@ -210,7 +210,7 @@ static void add_event(struct bucket_run *run, const char *stream, char letter)
                                         .name = span_str(letter == 's' ? SCHEDULED_NAME : "e"),
                                         .payload = span_of(payload, sizeof payload),
                                         .extensions = buf_span(&extensions)};
-    run->event_ms = schedule.due_ms; /* so only its content tells an event from a copy */
+    run->event_ms = schedule.due_ms; /* only content tells an event from a fired schedule's copy */
     ck_assert_int_eq(store(run, bucket_run_key(0), id, event, NULL).tag, TAG_append_reply);
     buf_release(&extensions);
 }

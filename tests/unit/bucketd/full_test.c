@@ -47,7 +47,7 @@ START_TEST(a_write_without_room_is_done_later)
     struct bucket_run *run = bucket_run_new();
     bucket_run_open(run);
     bucket_run_append(run, 0, "a", 100);
-    for (uint64_t time = 1; time <= 40; time++) { /* in several segments */
+    for (uint64_t time = 1; time <= 40; time++) { /* enough appends for several segments */
         run->no_room = true;
         ck_assert_int_eq(sent(run, "a").tag, 0); /* no reply, as it may be stored */
         check_refusal(run);
@@ -85,7 +85,7 @@ START_TEST(a_start_without_room_can_read)
         }
         wait_for_room(run);
         ck_assert(run->mem->fatal);
-        ck_assert_int_eq(run->mem->fatal_err, ERR_OK); /* it exits in order to restart */
+        ck_assert_int_eq(run->mem->fatal_err, ERR_OK); /* the bucket exits in order to restart */
         bucket_run_close(run);
         run->mem->fatal = false;
         bucket_run_open(run);

@@ -17,7 +17,7 @@
 #include "tests/unit/run.h"
 
 #define PARTITIONS 2U
-#define EVENTS     400U /* in each partition */
+#define EVENTS     400U /* per partition */
 #define TAGS       12U
 #define LEASE_NS   100U
 #define TRIES      3U

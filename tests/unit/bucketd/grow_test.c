@@ -289,7 +289,7 @@ START_TEST(a_copy_goes_only_on_current_word_and_with_its_own)
     ck_assert(!group_state(group, 3).leaving);
     tell(group, 3, 0x7, (struct msg_wanted){0});
     judge(group, 3, term - 1, JUDGED_UNWANTED);
-    judge(group, 3, term, JUDGED_DISMISSED); /* it hasn't asked to leave */
+    judge(group, 3, term, JUDGED_DISMISSED); /* node 3 hasn't asked to leave */
     ck_assert(!group_state(group, 3).leaving);
     group->one_way_ns = 60 * SECOND; /* the real leader keeps out of it */
     group_run(group, 10 * MS, MS);
@@ -311,7 +311,7 @@ START_TEST(a_copy_that_still_leads_answers_what_waits_and_goes)
     group->one_way_ns = 60 * SECOND;
     group_append(group, leader, 0, 100);
     group_run(group, 10 * MS, MS);
-    group->nodes[leader].bucket->wal->no_room = true; /* for the new term */
+    group->nodes[leader].bucket->wal->no_room = true; /* the leader can't store the new term */
     tell(group, leader, 0xf0, (struct msg_wanted){0});
     judge(group, leader, term + 1, JUDGED_UNWANTED);
     ck_assert_int_eq(group_state(group, leader).role, ROLE_LEADER);
@@ -444,7 +444,7 @@ int main(void)
     tcase_add_test(tc, the_second_of_two_nodes_offers_a_backup_of_unknown_age);
     tcase_add_test(tc, a_newcomer_begins_without_entries);
     tcase_add_test(tc, a_newcomer_fills_its_segments_without_waiting_for_ticks);
-    if (test_stride() == 1) /* it takes seconds */
+    if (test_stride() == 1) /* the next test takes seconds */
         tcase_add_loop_test(tc, newcomers_share_the_speed_limit, 1, 3);
     tcase_add_test(tc, of_the_most_voters_one_goes_first);
     tcase_add_test(tc, three_voters_never_become_fewer);

@@ -38,9 +38,9 @@ struct replica {
     struct wal_config config;
     struct wal *wal;
     struct holds holds;
-    struct modelled log[ENTRIES_MAX]; /* by idx */
+    struct modelled log[ENTRIES_MAX]; /* indexed by idx */
     uint32_t prepares;
-    int64_t told; /* holds that began, less those that ended, by the callbacks */
+    int64_t told; /* the number of open holds, as the callbacks report it */
     uint64_t random;
 };
 

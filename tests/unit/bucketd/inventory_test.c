@@ -116,7 +116,7 @@ START_TEST(a_missing_segment_is_found_without_a_read)
     bucket_run_settle(run);
     struct replica_state state;
     bucket_get_replica_state(run->bucket, &state);
-    ck_assert(state.holed && !run->bucket->segments.holed); /* its index still answers */
+    ck_assert(state.holed && !run->bucket->segments.holed); /* the segment's index is intact */
     bucket_run_append(run, 0, "new", 1);
 
     bucket_run_close(run);

@@ -19,7 +19,7 @@
 #define FILE_BYTES    (256 * MIB)
 #define PIECE_BYTES   (8 * MIB)
 #define STEP_NS_MAX   (50 * NS_PER_MS)
-/* These are the defaults, with four buckets. */
+/* The default rate limit of a node's merges, and the share of each of four buckets. */
 #define NODE_BYTES_PER_S (96 * MIB)
 #define EVEN_BYTES_PER_S (NODE_BYTES_PER_S / 4)
 

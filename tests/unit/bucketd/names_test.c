@@ -486,7 +486,7 @@ START_TEST(scans_find_all_events_with_the_names)
     const uint64_t events = run->appended;
     for (unsigned round = 0; round < 3000; round++) {
         seed = seed * 1664525 + 1013904223;
-        unsigned wanted = 1 + (seed >> 8) % 5; /* this name and the next one */
+        unsigned wanted = 1 + (seed >> 8) % 5; /* selects the names wanted - 1 and wanted */
         uint64_t low = (seed >> 12) % events, high = low + (seed >> 5) % (events - low);
         bool reverse = round % 2;
         uint64_t count = 0, sum = 0;

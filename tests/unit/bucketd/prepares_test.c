@@ -269,7 +269,7 @@ START_TEST(what_is_queued_behind_a_waiter_leaves_with_its_link)
     struct bucket_run *run = run_begin(SMALL);
     hold(run, 1, SHARES(WRITE(1, 1, "a")));
     CHECK_TAG(run, ask_append(run, WRITE(1, 2, "a"), of_connection(7)), waits);
-    /* These fill the segment, so the last append waits for the next one. */
+    /* Ten large appends fill the segment, so the append after them waits for the next segment. */
     for (uint32_t event = 10; event < 20; event++)
         ask_append(run,
                    (struct share){.key = 2, .event = event, .stream = "b", .payload_len = 10000},

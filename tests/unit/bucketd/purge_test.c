@@ -215,7 +215,7 @@ START_TEST(damage_in_a_batch_header_or_an_event)
             ck_assert(is_done || _i == 1);
             done += is_done;
         }
-        ck_assert_uint_gt(done, 0); /* at least where only the batch header is hit */
+        ck_assert_uint_gt(done, 0); /* compaction succeeds if only a batch header is hit */
     }
 }
 END_TEST

@@ -20,7 +20,7 @@
 #define FIRST         (UINT64_C(1800000000000) * POSITIONS_PER_MS)
 #define PARTITIONS    3U
 #define KEYS          4U /* the first and the last one share a partition */
-#define STREAMS       3U /* of each key */
+#define STREAMS       3U /* per key */
 #define TAGS          12U
 #define NAMES         4U
 #define ITEMS_MAX     3U
@@ -123,7 +123,7 @@ static inline void send_known(struct sent *event, size_t payload_len, struct spa
 {
     uint64_t payload[PAYLOAD_BYTES / sizeof(uint64_t) + 1];
     char stream[16], tags[8 * TAGS];
-    for (size_t i = 0; i <= payload_len / sizeof *payload; i++) /* so that it isn't compressed */
+    for (size_t i = 0; i <= payload_len / sizeof *payload; i++) /* random bytes don't compress */
         payload[i] = prng_below(&prng, UINT64_MAX);
     event->position = send_event((struct msg_append_req){.partition = event->key % PARTITIONS,
                                                          .partition_key = key_of(event->key),

@@ -77,7 +77,7 @@ START_TEST(a_term_has_one_vote_which_is_durable_before_it_is_sent)
     ck_assert_uint_eq(one->vote_replies + two->vote_replies, 0);
     script_sync();
     ck_assert(one->vote_reply.granted);
-    script_grant(2); /* for the pre-vote that node 0 has given up */
+    script_grant(2); /* a late grant of the pre-vote that node 0 has given up */
     ck_assert_uint_eq(script_state().term, 1);
     ck_assert(wal_flush_witness(script.wal));
     ck_assert_uint_eq(script_await(&one->vote_reqs), TIMEOUT);
@@ -461,7 +461,7 @@ START_TEST(a_candidate_names_its_term_only_when_its_vote_is_durable)
     script_pass(TIMEOUT);
     ck_assert(wal_flush_witness(script.wal));
     script_grant(1);
-    mem_disk_settle(script.mem); /* that flush began before the vote */
+    mem_disk_settle(script.mem); /* ends the flush that began before the vote */
     one->says.ask = true;
     script_tick(1);
     ck_assert(script_state().term == 2 && one->vote_req.pre && one->tick.term == 1);

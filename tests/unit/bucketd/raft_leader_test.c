@@ -198,10 +198,10 @@ START_TEST(a_round_gathers_entries_for_as_long_as_rounds_queue)
     script_elect();
     script_pass(16 * MS);
     script_ack(1, 3);
-    /* During a round, the next one waits for three times the average round's excess over the
-     * quickest, plus a 16th of the quickest, and 20 ms at most. A row has that wait, and the
-     * round's time, which counts an eighth in the average. The first round took 16 ms. The average
-     * then rises by 1 ms, and by much. */
+    /* While a round is in flight, the next one waits for 3 * (average - quickest) + quickest / 16
+     * of the rounds' durations, and 20 ms at most. Each row has the expected wait and the round's
+     * duration, whose weight in the average is 1/8. The first round took 16 ms. The first row
+     * raises the average by 1 ms, and the second enough to reach the limit. */
     const uint64_t rounds[][2] = {{MS, 24 * MS}, {4 * MS, 200 * MS}, {20 * MS, 30 * MS}};
     for (size_t i = 0; i < sizeof rounds / sizeof *rounds; i++) {
         script_append(1);
@@ -400,7 +400,7 @@ START_TEST(a_proof_needs_echoes_of_a_later_heartbeat_from_a_quorum)
     ck_assert(raft_proven(script.raft, second) && one->ticks == 0);
     const uint64_t third = raft_prove(script.raft);
     script_turn();
-    script_set_full(true); /* so it can't adopt the newer term */
+    script_set_full(true); /* a full disk keeps the leader from adopting the newer term */
     one->says.term = two->says.term = 3;
     script_tick(1);
     script_tick(2);

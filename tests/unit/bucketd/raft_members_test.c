@@ -147,8 +147,7 @@ START_TEST(a_learner_votes_when_it_has_caught_up_within_a_timeout)
     script_ack(3, 4);
     /* A new voter's `generation` is the index of the configuration entry that adds it. */
     ck_assert_uint_eq(wal_voters(script.wal)->list[3].generation, 5);
-    ck_assert_uint_eq(raft_sendable_idx(script.raft, 1),
-                      4); /* until the configuration is durable */
+    ck_assert_uint_eq(raft_sendable_idx(script.raft, 1), 4); /* entry 5 isn't durable yet */
     acknowledge("1");
     ck_assert_str_eq(script_voters(), "0123");
     acknowledge("3");

@@ -71,7 +71,7 @@ START_TEST(a_cold_load_reads_no_covered_segment)
     run->index_opens = run->data_reads = 0;
     run->mem->reads = (struct mem_reads){0};
     model_check_range(model, MODEL_STREAMS / 2, 0, false, MODEL_VERSIONS);
-    ck_assert_uint_le(run->data_reads, 2); /* for an event in the open segment */
+    ck_assert_uint_le(run->data_reads, 2); /* an event may lie in the open segment */
     ck_assert_uint_le(run->mem->reads.jobs, 2 + run->data_reads);
     model_check_range(model, MODEL_STREAMS / 2, UINT64_MAX, true, MODEL_VERSIONS);
     ck_assert_uint_eq(run->mem->reads.blocking + run->index_opens, 0);
@@ -206,7 +206,7 @@ START_TEST(an_erasure_rewrites_only_its_slices)
     let_pass(model->run, QUIET_NS);
     const uint64_t merged = stats_of(model->run).merged_bytes;
     model_trim(model, 2, 2);
-    model_erase(model, 2, 0); /* what was trimmed can still be erased */
+    model_erase(model, 2, 0); /* a trimmed event can still be erased */
     model_erase(model, 3, 1);
     model_check(model);
     ck_assert(is_in_runs(model, 2, 0) && is_in_runs(model, 3, 1));

@@ -20,10 +20,10 @@
 #define DISK(node) (TIMEOUT / 10 + 1 + (node))
 
 struct script_peer {
-    struct msg_tick says; /* its tick; script_tick sets number, echo and term */
-    bool is_up;           /* it sends `says` at each multiple of TICK */
-    bool is_deaf;         /* it echoes no further tick, and keeps its term */
-    bool is_unlinked;     /* there is no outbox for it */
+    struct msg_tick says; /* the peer's tick; script_tick sets number, echo and term */
+    bool is_up;           /* the peer sends `says` at each multiple of TICK */
+    bool is_deaf;         /* the peer echoes no further tick, and keeps its term */
+    bool is_unlinked;     /* the replica has no outbox for the peer */
 
     /* The replica's messages to this peer: their counts, and the last of each kind. Spans have only
      * their length. */
@@ -34,18 +34,18 @@ struct script_peer {
     struct msg_entries append;
     struct msg_entries_ack ack;
     struct msg_transfer transfer;
-    uint64_t probe;
+    uint64_t probe; /* the last nonzero `probe` of an append, which script_ack echoes */
     struct buf outbox;
 };
 
 struct script {
-    struct raft_config config; /* for the next start */
+    struct raft_config config; /* takes effect at the next start */
     struct mem_disk *mem;
     struct env_ops ops;
     struct wal *wal;
     struct raft *raft;
-    uint64_t now_ns, wanted_ns, jitter_ns;
-    struct wal_point begun; /* entry LOG_BEGUN_IDX */
+    uint64_t now_ns, wanted_ns, jitter_ns; /* wanted_ns: when the replica wants its next turn */
+    struct wal_point begun;                /* entry LOG_BEGUN_IDX */
     struct script_peer peers[SCRIPT_NODES];
     struct buf logged;
 
@@ -57,8 +57,8 @@ struct script {
 
 extern struct script script;
 
-/* Each of these ends the script before it. Nodes 0 to voters - 1 vote, and the lower ones are
- * older. */
+/* Each of these frees the previous script and begins a new one. Nodes 0 to voters - 1 vote, and the
+ * lower ones are older. */
 void script_begin_new(uint32_t voters);       /* the log has only entry 1, and no peer is up */
 void script_begin(uint32_t voters);           /* entry 2, of term 1, names the disks */
 void script_begin_following(uint32_t voters); /* all are up, and node 1 leads in term 2 */
@@ -82,6 +82,7 @@ void script_receive(uint32_t node, const struct msg *msg);
 #define RECEIVE(node, name, ...)                                                                   \
     script_receive(node, &(struct msg){.tag = TAG_##name, .u.name = {__VA_ARGS__}})
 void script_tick(uint32_t node);
+/* The peer grants the last vote or pre-vote that the replica asked it for. */
 void script_grant(uint32_t node);
 void script_ack(uint32_t node, uint64_t idx);
 /* Node 1 sends m.count entries after m.prev_idx, in its term. `terms` is its log: a digit for each

@@ -317,7 +317,7 @@ START_TEST(a_hold_is_listed_until_its_settlement_is_committed)
     hold(run, 1, SHARES(WRITE(1, 1, "a")));
     run_pass_ms(run, 30);
     const uint64_t settlement = ask_settle(run, 1, false);
-    bucket_turn(run->bucket); /* It writes the entry, whose sync doesn't end yet. */
+    bucket_turn(run->bucket); /* The turn writes the entry, whose sync doesn't end yet. */
     ck_assert_int_eq(told(run, settlement).tag, 0);
     struct msg_holds_reply reply = told(run, ask(run, list)).u.holds_reply;
     ck_assert(reply.total == 1 && reply.holds.len > 0);

@@ -23,14 +23,14 @@
 #define NOW_MS  1800000000000ULL
 #define NOW     (NOW_MS * POSITIONS_PER_MS) /* the start of a tick */
 #define SECOND  (1000 * POSITIONS_PER_MS)
-#define BUCKET  1U /* of 4, so its lane is a tick's third quarter */
+#define BUCKET  1U /* one of 4 buckets; its lane is a tick's third quarter */
 #define LANE    (NOW + 2048)
 #define STEP_NS (10 * NS_PER_MS)
 
 /* The messages of one frame to netd, up to its first reply. */
 struct frame {
     struct msg reply; /* tag 0: none */
-    unsigned told;    /* so many `reached` came before it */
+    unsigned told;    /* the number of `reached` messages before the reply */
     uint64_t reached;
 };
 
@@ -187,7 +187,7 @@ START_TEST(positions_begin_with_the_first_proposal_or_promise)
         ck_assert_uint_eq(append(run, NOW), LANE);
     else
         ck_assert_uint_eq(promise(run, POSITION_OLD_END).last, POSITION_OLD_END);
-    run->clock_ms = 0; /* this clock is of no use for a position */
+    run->clock_ms = 0; /* the clock can't supply a position */
     ck_assert_uint_eq(append(run, 0), _i == 0 ? LANE + 1 : POSITION_FLOOR + 2048);
     restart(run);
     ck_assert_uint_ge(append(run, 0), POSITION_FLOOR);
@@ -219,7 +219,7 @@ START_TEST(most_promises_write_nothing)
     ck_assert_uint_eq(promise(run, LANE).last, LANE);
     ck_assert_uint_eq(wal_last_idx(run->bucket->wal), idx);
     ck_assert_uint_eq(promise(run, LANE + 5).last, LANE);
-    ck_assert_uint_eq(append(run, NOW), LANE + 6); /* above the promise, below its bound */
+    ck_assert_uint_eq(append(run, NOW), LANE + 6); /* lies between the promise and its bound */
     const uint64_t bound = LANE + 5 + POSITION_BOUND_AHEAD;
     /* The two new entries are the bound and the event. Only a promise beyond the bound writes
      * another. */

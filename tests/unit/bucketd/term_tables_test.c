@@ -142,7 +142,7 @@ START_TEST(a_cold_query_opens_no_index_between_its_events)
     run->mem->cold = true;
     run->index_opens = 0;
     (void)reads_of_query(0, RARE, _i == 1);
-    ck_assert_uint_le(run->index_opens, 6); /* to begin and to end; it finds 20 events */
+    ck_assert_uint_le(run->index_opens, 6); /* only at the query's ends, not for its 20 events */
 }
 END_TEST
 

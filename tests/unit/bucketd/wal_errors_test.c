@@ -425,7 +425,8 @@ START_TEST(a_whole_log_is_removed_with_all_its_files)
 }
 END_TEST
 
-/* That record must be rewritable on a full disk, which a capacity of 1 stands for. */
+/* The record of the newest segment must be rewritable on a full disk, which a capacity of 1 stands
+ * for. */
 START_TEST(a_first_start_is_durable_and_reserves_the_record_of_the_newest_segment)
 {
     struct run *run = run_new(1, 1, NULL);

@@ -308,7 +308,7 @@ START_TEST(a_start_tells_which_entries_corruption_hides)
         const uint64_t end = wal_durable(run->wal).offset, batch = wal_durable_batch(run->wal);
         for (uint64_t idx = cases[i].first; idx <= cases[i].last; idx++)
             small_log_flip(run, 2, run->positions[idx][0]);
-        small_log_flip(run, 2, FORMAT_BLOCK); /* beside corruption, nothing is rewritten */
+        small_log_flip(run, 2, FORMAT_BLOCK); /* a corrupt log's checkpoint isn't rewritten */
         const uint64_t hash = mem_disk_hash(run->mem, "data.evts");
         const struct wal_recovery recovery = small_log_reopen(run);
         ck_assert(recovery.damaged && !recovery.lost_end &&
@@ -406,7 +406,7 @@ START_TEST(a_start_rewrites_a_corrupt_header_or_checkpoint_and_says_so)
         }
         if (blocks != 7)
             ck_assert_int_eq(wal_newest_forget(&run->mem->disk),
-                             ERR_OK); /* that file has the disk's id too */
+                             ERR_OK); /* the newest segment's record has the disk's id too */
         ck_assert(!small_log_reopen(run).damaged && wal_checkpoint_reached(run->wal) == reached);
         ck_assert_ptr_nonnull(
             strstr(run->mem->last_error, blocks == 1 ? "header; it is written again"

@@ -104,7 +104,7 @@ START_TEST(paths_are_no_orders_for_a_shell)
     ck_assert_ptr_nonnull(mkdtemp(there));
     ck_assert_int_eq(config_set(&config, "dir", there, "--dir", &error), ERR_OK);
     ck_assert_int_eq(config_finish(&config, &error), ERR_OK);
-    ck_assert_int_eq(config_finish(&config, &error), ERR_OK); /* as child processes do */
+    ck_assert_int_eq(config_finish(&config, &error), ERR_OK); /* child processes repeat the call */
     rmdir(there);
 }
 END_TEST
@@ -148,7 +148,7 @@ START_TEST(the_secret_may_come_from_a_file)
     ck_assert_int_eq(config_set(&config, "cluster.secret", "", "-x", &error), ERR_OK);
     give_secret_file("\xef\xbb\xbf"
                      "0123456789abcdef\r\n",
-                     21, 0600, path); /* as Notepad does */
+                     21, 0600, path); /* Notepad writes a BOM and CRLF */
     ck_assert_int_eq(config_finish(&config, &error), ERR_OK);
     unlink(path);
     ck_assert_str_eq(config.cluster.secret, "0123456789abcdef");

@@ -157,7 +157,7 @@ START_TEST(a_large_cluster_is_placed_quickly)
     uint32_t hash = 0;
     for (uint32_t i = 0; i < 256 * 3; i++)
         hash = hash * 31 + nodes->placed[i / 3].nodes[i % 3];
-    ck_assert_uint_eq(hash, 3447522886U); /* from the same source as the vectors */
+    ck_assert_uint_eq(hash, 3447522886U); /* computed by the independent implementation */
     printf("goal %s: placing 256 buckets on 100 nodes: %.1f ms, at most %g ms\n",
            took_ms <= GOAL_MS ? "met" : "missed", took_ms, GOAL_MS);
     (void)fflush(stdout);

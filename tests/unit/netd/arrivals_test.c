@@ -48,7 +48,7 @@ START_TEST(one_goes_on_and_the_others_wait_in_order)
     ck_assert_ptr_null(arrivals_next(&arrivals, 0));
     arrivals_hold(&arrivals, &list[3], SHARE + 1000, 0);
     ck_assert(arrivals_admit(&arrivals, &list[3]));
-    arrivals_hold(&arrivals, &list[3], 0, 0); /* its command is complete */
+    arrivals_hold(&arrivals, &list[3], 0, 0); /* client 3's command is complete */
     ck_assert_ptr_eq(arrivals_next(&arrivals, 0), &list[5]);
     ck_assert_ptr_eq(arrivals_next(&arrivals, 0), &list[2]);
     ck_assert_ptr_null(arrivals_next(&arrivals, 0));

@@ -12,10 +12,10 @@
 #define BUCKETS 4U
 #define NOW_MS  1000U
 
-/* The last thing that the coordinator was asked for. */
+/* The last request to the coordinator. */
 struct coordinator_job {
     enum { JOB_NONE, JOB_TRANSACTION, JOB_LIST, JOB_COMMIT, JOB_ABORT, JOB_FORGOTTEN } kind;
-    struct transaction_request transaction; /* its pointers aren't valid any more */
+    struct transaction_request transaction; /* a shallow copy, whose pointers are no longer valid */
     struct buf keys;                        /* prepared_key records */
     struct holds_request holds;
     uint64_t count;
@@ -42,13 +42,13 @@ void run_teardown(void);
 /* Commands then behave as on one node of three. */
 void run_join_cluster(void);
 
-/* Commands are separated by semicolons, and only the last one's reply is kept. Returns false if
- * that one has to wait, and must be sent again. */
+/* Sends commands that are separated by semicolons, and keeps only the last one's reply. Returns
+ * false if that one has to wait, and must be sent again. */
 bool try_to_send(const char *line);
 #define SEND(line) ck_assert(try_to_send(line))
 /* Sends `head`, followed by `count` copies of `part`, in which # becomes the copy's number. */
 void send_many(const char *head, const char *part, uint32_t count);
-/* Takes what the client has got: RESP's lines with spaces between, without strings' lengths. */
+/* Takes the client's output, as RESP's lines joined by spaces, without the lengths of strings. */
 const char *take_reply(void);
 #define CHECK_REPLY(wanted) ck_assert_str_eq(take_reply(), wanted)
 #define CHECK_REPLY_HAS(part)                                                                      \

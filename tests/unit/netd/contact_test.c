@@ -26,7 +26,7 @@ static const struct {
     {{.nodes = 2, .nodes_alive = 1}, true},                    /* the second has no vote */
     {{.nodes = 2, .nodes_alive = 2}, false},
     {{.nodes = 3, .nodes_alive = 1}, true},
-    {{.nodes = 3, .nodes_alive = 2}, false}, /* they are electing */
+    {{.nodes = 3, .nodes_alive = 2}, false}, /* a majority is electing leaders */
     {{.nodes = 4, .nodes_alive = 2}, true},
     {{.nodes = 5, .nodes_alive = 2}, true},
     {{.nodes = 5, .nodes_alive = 2, .buckets_led = 1}, false}, /* a quorum of one bucket */

@@ -240,7 +240,7 @@ START_TEST(a_watch_that_a_bucket_fails_stops_what_it_was_to_guard)
 }
 END_TEST
 
-/* After an error that invites a retry, the watches stay for it. */
+/* A transaction's watches survive an error that invites a retry. */
 START_TEST(a_refused_watch_replaces_the_watches_of_a_failed_transaction)
 {
     SEND("WATCH d");

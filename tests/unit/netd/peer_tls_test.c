@@ -18,7 +18,7 @@
 struct end {
     struct peer_tls_keys *keys;
     struct peer_tls *tls;
-    struct buf plain, out; /* what it has received, and has to send */
+    struct buf plain, out; /* the plaintext received, and the bytes to send */
     enum peer_refusal refusal;
 };
 
@@ -122,7 +122,7 @@ static const struct {
     {OTHER, "c", 0, 1, PEER_REFUSED_MAC},
     {SECRET, "another", 0, 1, PEER_REFUSED_MAC},
     {SECRET, "c", 0, 2, PEER_REFUSED_TO_NODE},  /* node 1 answers in place of node 2 */
-    {SECRET, "c", 1, 2, PEER_REFUSED_FROM_NODE} /* as if node 1's hello were reflected */
+    {SECRET, "c", 1, 2, PEER_REFUSED_FROM_NODE} /* node 1's hello seems reflected */
 };
 
 START_TEST(strangers_are_refused)

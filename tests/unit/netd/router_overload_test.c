@@ -291,7 +291,7 @@ static void keep_in_flight(const struct sent *sent)
 }
 
 static const struct {
-    void (*fates[2])(const struct sent *sent); /* what happens to each sent copy */
+    void (*fates[2])(const struct sent *sent); /* the outcome of each attempt to send */
     enum err told;
 } histories[] = {
     {{NULL}, ERR_BUSY},

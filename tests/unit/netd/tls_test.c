@@ -431,7 +431,7 @@ START_TEST(nonsense_is_refused)
         while (recv(pair.fds[0], room, sizeof room, MSG_DONTWAIT) > 0)
             continue;
         tls_end(pair.served);
-        if (ended) /* after an error nothing more is said */
+        if (ended) /* the server sends nothing more after an error */
             ck_assert_int_eq(recv(pair.fds[0], room, sizeof room, MSG_DONTWAIT), -1);
         close_pair(&pair);
     }
