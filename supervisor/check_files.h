@@ -1,5 +1,5 @@
-/* For --check-config: the files that a node would read at its start, judged by the code that the
- * node uses. It changes nothing, so the node may be running. */
+/* Checks the files that a node would read at its start, for --check-config. It uses the node's own
+ * code and changes nothing, so the node may be running. */
 #pragma once
 
 #include "common/config.h"

@@ -15,7 +15,7 @@
 
 struct period {
     const char *name;
-    uint32_t first, count; /* of its slots */
+    uint32_t first, count; /* the period's range in file.slots */
     uint64_t step_ms;
 };
 

@@ -1,10 +1,10 @@
-/* The certificate of the console, and when there is a new one. */
+/* Waits for a new TLS certificate for the console, by checking its files once a second. */
 #pragma once
 
 #include "common/log.h"
 #include "netd/tls/certificate.h"
 
-/* Returns when the files have changed since *look and hold a certificate with its key. What can't
- * be served is logged, and waited out. opener: NULL before the sandbox is entered. */
+/* Blocks until the files have changed since *look, and hold a usable certificate with its key. An
+ * unusable one is logged, and the wait goes on. `opener` is NULL before the sandbox is entered. */
 void renewal_wait(const struct config *config, struct opener *opener, const struct log *log,
                   struct certificate_look *look, struct certificate *ret_certificate);

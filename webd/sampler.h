@@ -1,5 +1,5 @@
-/* Asks the supervisor for the node's figures every ten seconds, in a thread of its own, and keeps
- * what has changed (past.h). */
+/* Asks the supervisor for the node's metrics every ten seconds, in a thread of its own, and adds
+ * the counters' growth to the history of the console's charts (past.h). */
 #pragma once
 
 #include <jansson.h>
@@ -9,8 +9,10 @@
 
 struct sampler;
 
-/* Both are borrowed for good: it lives as long as the process. */
+/* Opens the history's file, so call it before the sandbox is entered. The sampler is never freed,
+ * and `config` and `log` must live as long as the process. */
 struct sampler *sampler_new(const struct config *config, const struct log *log);
 void sampler_start(struct sampler *sampler);
-/* As past_json, up to this moment. Any thread may call it. */
+/* Takes a sample, unless the last one is fresh, and returns past_json for the period. Any thread
+ * may call it. */
 json_t *sampler_json(struct sampler *sampler, const char *period);

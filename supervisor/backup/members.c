@@ -58,8 +58,8 @@ struct check {
     struct source_members *members;
     const struct member *node;
     struct config *config;
-    struct buf addresses;           /* node_entry records: whom to dial */
-    struct buf present;             /* those of the records that aren't of former members */
+    struct buf addresses;           /* node_entry records of all addresses to dial */
+    struct buf present;             /* the same records, without former members */
     struct roster list;             /* the list that the restored node may take */
     uint64_t node_count;            /* the node.count of that list's bootstrap */
     bool is_needed[NODE_COUNT_MAX]; /* the nodes to which rule 1 applies */
@@ -292,7 +292,7 @@ static bool call_roll(struct check *check)
     return is_answered;
 }
 
-/* From the address of a former member, only a node that still runs counts. */
+/* Whether an answer counts. At a former member's address, only PRESENCE_RUNS does. */
 static bool counts(const struct check *check, const struct rec_presence *presence)
 {
     struct rec_node_entry entry;

@@ -1,9 +1,10 @@
-/* What `sierradb dump` prints of consumer groups. */
+/* Prints the changes of consumer groups as text, for `sierradb dump`. They come from a log entry or
+ * from a segment's snapshot. */
 #pragma once
 
 #include "common/bytes.h"
 
-/* A line for each change. False: the rest can't be read. */
+/* Prints a line for each change. Stops and returns false at one that can't be parsed. */
 bool dump_changes(struct span changes);
-/* A segment's file `groups`. Returns the exit status. */
+/* Prints a segment's snapshot file `groups`. Returns the exit status. */
 int dump_groups_file(struct span bytes);

@@ -1,5 +1,5 @@
-/* What `sierradb dump --json` prints: one object in a line, whose "type" says what it is.
- * docs/reference/command-line.md has the types. */
+/* The printer of `sierradb dump --json`. It writes one object on each line, in ASCII. The values of
+ * an object's "type" are listed in docs/reference/command-line.md. */
 #pragma once
 
 #include "supervisor/files/dump_line.h"

@@ -20,10 +20,10 @@ enum dump_type {
     DUMP_VOTE,     /* node + 1, or 0; in JSON the node, or null */
     DUMP_FLAG,
     DUMP_UUID,
-    DUMP_WORD,  /* our own text */
-    DUMP_BYTES, /* a user's, which are escaped */
-    DUMP_TAGS,  /* the same; in JSON a list, which is left out if it is empty */
-    DUMP_LIST,  /* its items follow, by dump_add_item */
+    DUMP_WORD,  /* the program's own text */
+    DUMP_BYTES, /* a user's bytes, which are escaped */
+    DUMP_TAGS,  /* an event's tags, also escaped; in JSON a list, left out if it is empty */
+    DUMP_LIST,  /* an empty list, which dump_add_item fills */
 };
 
 struct dump_value {
@@ -41,7 +41,8 @@ struct dump_printer {
     void (*put)(struct dump_line *line, const char *key, struct dump_value value);
     /* Prints the line, or adds it to the list that `parent` got last; then releases it. */
     void (*end)(struct dump_line *line, const char *layout, struct dump_line *parent);
-    /* These have layouts of their own. False: the rest of the changes can't be read. */
+    /* Each printer formats group changes, `groups` files and index files itself. `changes` returns
+     * false at a change that can't be parsed. */
     bool (*changes)(struct span changes);
     int (*groups_file)(struct span bytes); /* returns the exit status */
     enum err (*index_file)(struct span bytes);
@@ -49,14 +50,14 @@ struct dump_printer {
 
 struct dump {
     const struct dump_printer *printer;
-    bool payload; /* also payloads and metadata */
+    bool payload; /* print payloads and metadata, too */
     struct buf scratch;
 };
 
 struct dump_line {
     const struct dump_printer *printer;
-    struct json_t *object, *list; /* JSON's */
-    struct buf fields, texts;     /* text's */
+    struct json_t *object, *list; /* the JSON printer's state */
+    struct buf fields, texts;     /* the text printer's state */
 };
 
 static inline struct dump_value dump_as(enum dump_type type, uint64_t number)
@@ -90,6 +91,7 @@ static inline void dump_put(struct dump_line *line, const char *key, struct dump
     line->printer->put(line, key, value);
 }
 
+/* Puts a value that only this form of output shows. */
 static inline void dump_put_in(enum dump_form form, struct dump_line *line, const char *key,
                                struct dump_value value)
 {
@@ -97,7 +99,7 @@ static inline void dump_put_in(enum dump_form form, struct dump_line *line, cons
         dump_put(line, key, value);
 }
 
-/* type: what JSON calls it. dump_end must follow. */
+/* Begins a line, which dump_end must finish. `type` appears only in JSON. */
 static inline struct dump_line dump_begin(const struct dump *dump, const char *type)
 {
     struct dump_line line = {.printer = dump->printer};
@@ -110,13 +112,13 @@ static inline void dump_end(struct dump_line *line, const char *layout)
     line->printer->end(line, layout, NULL);
 }
 
-/* dump_add_item must follow. */
+/* Begins an item of a list, which dump_add_item must finish. */
 static inline struct dump_line dump_begin_item(const struct dump_line *line)
 {
     return (struct dump_line){.printer = line->printer};
 }
 
-/* The last value of the line is its DUMP_LIST. */
+/* Adds the item to the line's last value, which must be a DUMP_LIST, and releases the item. */
 static inline void dump_add_item(struct dump_line *line, struct dump_line *item, const char *layout)
 {
     line->printer->end(item, layout, line);

@@ -1,17 +1,19 @@
-/* What `sierradb dump` prints of events, and of transactions over several keys, which prepare them.
- */
+/* Prints a log's events and two-phase commits, for `sierradb dump`. A *prepare* is a bucket's share
+ * of a transaction over several partition keys. It locks its keys until it is *settled* by a commit
+ * or an abort. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
 #include "supervisor/files/dump_line.h"
 
-/* Every entry's line begins so. */
+/* The layout with which every log entry's line begins. */
 #define DUMP_ENTRY_LAYOUT                                                                          \
     "  @{offset} entry {idx}: {kind}, term {term}, bytes {bytes}, chain {chain}"
 
-/* These end the entry's line. Its events, and a prepare's keys, follow on lines of their own. */
+/* Each function ends `line`, which the caller has begun with the values of DUMP_ENTRY_LAYOUT. The
+ * entry's events, and a prepare's keys, follow on lines of their own. */
 void dump_transaction(struct dump *dump, struct dump_line *line, const struct wal_entry *entry);
 void dump_prepare(const struct dump *dump, struct dump_line *line, struct span record);
 void dump_settled(struct dump_line *line, struct span record);
-/* A segment's file `holds`. Returns the exit status. */
+/* Prints a segment's file `holds`, which lists the open prepares. Returns the exit status. */
 int dump_holds_file(const struct dump *dump, struct span bytes);

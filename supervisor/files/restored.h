@@ -1,15 +1,18 @@
-/* DIR/.restored, at a start: the data that `sierradb archive restore` has made for this node, or
- * only a meta.json, with which a node follows a restored one. It takes the place of the node's own
- * data, if that never had an event. */
+/* Installs a restored store when a node starts. `sierradb archive restore` downloads into
+ * DIR/.incoming, and hands the result over as DIR/.restored. A node that follows a restored one
+ * gets only a meta.json there. The result replaces the node's own data only if that never had an
+ * event. */
 #pragma once
 
 #include "common/config.h"
 
-/* Under the directory's lock; an interrupted run is finished by the next. ERR_OK also where there
- * is nothing to take, and where the node has events: then the restored data is removed. */
+/* Takes the directory's lock, and installs DIR/.restored. The next call finishes an interrupted
+ * one. Returns ERR_OK also if there is nothing to install, or if the node has events, in which case
+ * the restored data is removed with a warning. */
 enum err restored_take(const struct config *config, struct buf *error) MUST_CHECK;
 /* Prepares DIR/.incoming for `archive restore`, which resumes what it finds there. A store that was
- * finished but not handed over is unfinished again. False: another restore is at work.
+ * finished but not handed over loses its meta.json, and so counts as unfinished. Returns false if
+ * another restore is running.
  *
  * Erasures don't reach that directory. So a start removes it, unless the node waits for a
  * restore. */

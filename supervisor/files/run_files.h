@@ -7,7 +7,7 @@
 /* The events that have lost their content in the log, as ranges of each partition's sequences. A
  * zeroed set is empty. */
 struct emptied_events {
-    struct buf partitions; /* By partition, these are each a struct buf of ranges. */
+    struct buf partitions; /* a struct buf of ranges for each partition */
 };
 /* A partition's sequences must ascend. */
 void emptied_events_add(struct emptied_events *emptied, uint32_t partition, uint64_t sequence);

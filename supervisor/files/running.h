@@ -1,4 +1,7 @@
-/* Helps a tool that reads a bucket's files to notice what a running node does to them. */
+/* Lets a tool read a bucket's files although the bucket's process may be running. If the tool can't
+ * lock that process out, compaction may replace a segment during the read. Each replacement changes
+ * the *edition* in the segment's header, so the tool notes the edition first, and checks it again
+ * before it reports a mismatch. */
 #pragma once
 
 #include "bucketd/core/log/log.h"

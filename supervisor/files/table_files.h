@@ -1,4 +1,5 @@
-/* The files of lookup tables, for `sierradb verify` and `sierradb dump`. */
+/* Checks and prints the files of lookup tables, for `sierradb verify` and `sierradb dump`. A table
+ * maps hashes of event ids or tags to offsets, across several segments. */
 #pragma once
 
 #include "bucketd/core/env.h"

@@ -6,37 +6,37 @@
 #include "bucketd/core/log/log.h"
 #include "common/buf.h"
 
-/* So many problems are kept and printed for each bucket; all are counted. */
+/* The most problems that are listed for one bucket. Further ones are only counted. */
 #define VERIFY_PROBLEMS_MAX 50u
-/* Sorted runs lie beside the segments. The text of the problem names the file. */
+/* The `file` of a problem in a sorted run or a lookup table. Its `what` names the actual file. */
 #define VERIFY_RUNS "runs"
 
 struct verify_problem {
     uint64_t segment, offset;
-    const char *file; /* in the segment's directory, or VERIFY_RUNS; static */
+    const char *file; /* a static string: a name in the segment's directory, or VERIFY_RUNS */
     char *what;
 };
 
 struct verify_bucket {
-    /* In. */
+    /* Inputs. */
     uint32_t bucket, bucket_count, partition_count;
     struct uuid cluster_id;
     const char *dir;
     uint32_t node, replica_count;
-    bool listed;  /* the node has a list of nodes: the log is a replica's, and may be empty */
+    bool listed;  /* the node has a membership list: the log is a replica's, and may be empty */
     bool had_log; /* meta.json knows of a log here */
-    void (*on_read)(void *ctx, uint64_t bytes); /* so many more were read */
+    void (*on_read)(void *ctx, uint64_t bytes); /* progress: the bytes since the last call */
     void *ctx;
 
-    /* Out. */
-    bool running; /* a bucketd works on it: what it wrote meanwhile wasn't looked at */
+    /* Results, which must begin as zero. */
+    bool running; /* the bucket's process runs, so its latest writes weren't checked */
     uint64_t segments, entries, events, streams, bytes;
-    uint64_t indexes, indexes_missing, torn;
+    uint64_t indexes, indexes_missing, torn; /* torn: unfinished writes, which a start removes */
     uint64_t problems;
     uint64_t harmless;           /* the problems that a start repairs in any case */
-    bool end_damaged;            /* the newest segment is damaged, or missing */
-    bool foreign;                /* it is another bucket's, or another node's */
-    struct verify_problem *list; /* the first ones */
+    bool end_damaged;            /* the newest segment is corrupt or missing */
+    bool foreign;                /* the newest segment is another bucket's, node's or cluster's */
+    struct verify_problem *list; /* the first VERIFY_PROBLEMS_MAX problems */
     size_t list_count;
 };
 

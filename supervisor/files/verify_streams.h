@@ -1,4 +1,5 @@
-/* The versions of all streams of a bucket, for `sierradb verify`. */
+/* Tracks the versions of all streams of a bucket in a hash table, while `sierradb verify` or a
+ * restore reads its log in order. */
 #pragma once
 
 #include "bucketd/core/log/log.h"
@@ -9,19 +10,21 @@ struct verify_streams *verify_streams_new(void);
 void verify_streams_free(struct verify_streams *streams);
 uint64_t verify_streams_count(const struct verify_streams *streams);
 
-/* The next version a stream must have, 0 for a new one; *ret_known tells which. The caller sets
- * what it is then. `key` is the partition key of the stream's first event. */
+/* A stream's state so far. The caller maintains next_version, next_seq and key. */
 struct verify_stream {
     uint64_t hash;
-    uint64_t next_version, first;
-    uint64_t next_seq; /* for a restore: its next event can't lie before this sequence */
-    struct uuid key;
-    uint64_t name_at; /* in the names' buffer */
+    uint64_t next_version, first; /* versions below `first` are trimmed */
+    uint64_t next_seq; /* the lowest sequence that its next event can have; only restores use it */
+    struct uuid key;   /* the partition key of its first event */
+    uint64_t name_at;  /* the name's offset in the table's buffer of names */
     uint32_t partition;
     uint8_t name_len;
 };
+/* Returns the stream. If it is new, it is added at version 0, and *ret_known is false. The pointer
+ * is valid until the next call of this function or of verify_streams_trim. */
 struct verify_stream *verify_streams_find(struct verify_streams *streams, uint32_t partition,
                                           struct span name, bool *ret_known);
-/* Takes what an event of this stream trims. False: that doesn't follow what was before. */
+/* Applies the trims that an event of `stream` records, also those of other streams. Returns false
+ * if the earlier versions that the event states differ from the tracked ones. */
 bool verify_streams_trim(struct verify_streams *streams, struct verify_stream *stream,
                          const struct event_view *event);

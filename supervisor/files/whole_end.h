@@ -4,11 +4,13 @@
 #include "bucketd/core/log/log.h"
 
 struct whole_end {
-    bool sealed;  /* it isn't written any more */
-    uint64_t end; /* the end of the last intact batch */
-    bool damaged; /* what follows is corrupt, not a write in progress */
+    bool sealed;  /* the segment takes no more writes */
+    uint64_t end; /* the offset after the last intact batch */
+    bool damaged; /* the bytes after `end` are corrupt, not a write in progress */
 };
 
-/* Waits a second if an unfinished write follows. The errors are those of wal_pass_open. */
+/* Scans the segment. If it ends in a torn batch, scans it again after a second, and reports
+ * corruption only if it is still torn at the same offset. The errors are those of wal_pass_open and
+ * wal_pass_run. */
 enum err whole_end_find(struct disk *disk, const struct wal_config *config, uint64_t segment,
                         struct whole_end *ret) MUST_CHECK;

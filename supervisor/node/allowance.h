@@ -1,4 +1,5 @@
-/* Whether a node fits the machine's resource limits, its "allowance" (common/resources.h). Pure. */
+/* Fits a node to its *allowance*, the machine's limits on open files and memory
+ * (common/resources.h). The module is pure. */
 #pragma once
 
 #include "common/config.h"
@@ -12,14 +13,16 @@
 /* Returns ERR_CONFIG if some process couldn't work with this limit of open files. */
 enum err allowance_check_files(const struct config *config, uint64_t open_files,
                                struct buf *error) MUST_CHECK;
-/* Sizes the caches that nobody has set, and warns of those that are set too high. Returns the part
- * of cache.capacity_bytes that doesn't depend on what others leave. */
+/* Scales the caches whose sizes aren't configured to the machine's memory, and warns if the caches
+ * exceed it. Returns the *assured* part of cache.capacity_bytes, which may be used however little
+ * memory is available. */
 uint64_t allowance_fit_caches(struct config *config, uint64_t memory_bytes, const struct log *log);
 
 struct cache_range {
     uint64_t assured_bytes, most_bytes;
 };
 
-/* Returns how large a cache may be now, given that it holds used_bytes. */
+/* Returns how large a cache that holds used_bytes may be now. Within the range, it grows and
+ * shrinks so that the machine keeps a reserve of available memory. */
 uint64_t allowance_of_cache(const struct cache_range *range, uint64_t used_bytes,
                             struct memory memory);

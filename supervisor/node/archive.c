@@ -16,10 +16,10 @@
 #include "supervisor/node/internal.h"
 
 #define NS_PER_MS 1000000U
-/* A node that has joined learns its generation by then, unless its cluster was never restored. */
+/* A joined node learns its generation within this time, unless its cluster was never restored. */
 #define GENERATION_MS_MAX    10000U
-#define CLUSTER_MS_MAX       1000U  /* between netd's reports */
-#define POSITION_MS_MAX      10000U /* between positions */
+#define CLUSTER_MS_MAX       1000U  /* the longest pause between requests for netd's report */
+#define POSITION_MS_MAX      10000U /* the same for the store's position */
 #define ADVICE_NODES_LEN_MAX 100U
 /* An erasure may wait this long beyond archive.undo_ms and archive.storage_keeps_ms. */
 #define ERASURE_GRACE_MS (3 * UINT64_C(86400000))

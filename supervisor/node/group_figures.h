@@ -4,7 +4,7 @@
 
 #include "supervisor/node/metrics.h"
 
-/* Reads the buckets' lines "group KEY,NAME lag pending parked oldest_us acknowledged", and writes
- * the stats that metrics.def names: of GROUP_FIGURES_MAX groups at most, those with the oldest
- * pending events. */
+/* Reads the lines "group KEY,NAME lag pending parked oldest_us acknowledged delayed" in the
+ * buckets' statistics, and appends the stats that metrics.def names. Only the GROUP_FIGURES_MAX
+ * groups with the oldest pending events are written. */
 void group_figures_add_up(const struct metrics_teller *tellers, unsigned count, struct buf *out);

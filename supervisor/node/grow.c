@@ -146,7 +146,7 @@ void grow_on_message(struct node *node, const struct msg *msg)
         claim_index(node);
         meta_on_roster(meta);
         on_roster(node);
-        save_meta(node, node_now_ms()); /* before an operator hears that it is done */
+        save_meta(node, node_now_ms()); /* must precede the reply to the operator */
     } else if (meta->listed && msg->u.hold.bucket < meta->bucket_count) {
         unsigned child =
             supervisor_hold(&node->supervisor, (uint32_t)msg->u.hold.bucket, node_now_ms());
@@ -223,7 +223,7 @@ static void save_meta(struct node *node, uint64_t now_ms)
         return;
     if (meta_save(node->meta, &error) != ERR_OK) {
         log_warn(&node->log, "meta.not_saved", "error=\"%.*s\"", (int)error.len - 1,
-                 (char *)error.ptr); /* without its newline */
+                 (char *)error.ptr); /* The error's newline is left out. */
         node->meta_save_ms = now_ms + META_RETRY_MS;
     } else {
         for (unsigned i = 0; i < node->supervisor.end; i++)

@@ -37,9 +37,9 @@ struct helper_row {
     const char *name;
     const char *folder;        /* the directory in a build; the program is sierradb-FOLDER */
     const char *missing_event; /* NULL: another row warns of this program */
-    const char *again;         /* why it may ask to be started again */
+    const char *again;         /* the reason to log when it asks for a restart */
     size_t setting;            /* the offset of a string in struct config; empty: not wanted */
-    bool listens;              /* that text is its address */
+    bool listens;              /* the setting is an address to listen on */
     bool gets_credentials;
     bool begins_closed;
     struct opener_paths (*files)(const struct config *config);

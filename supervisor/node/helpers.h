@@ -1,5 +1,6 @@
-/* The helper processes: webd, which serves the web console, and archived, which ships to the
- * archive. No other process waits for a helper, and the node is ready without it. */
+/* Runs the helper processes: webd, which serves the web console, and archived, which uploads to the
+ * archive. No request waits for a helper, and the node is ready without it. A helper that exits or
+ * hangs is restarted with a backoff, until it is closed or told to finish. */
 #pragma once
 
 #include "supervisor/node/ports.h"
@@ -11,39 +12,45 @@ enum helper_kind { HELPER_WEB, HELPER_ARCHIVE, HELPER_STAGED_ARCHIVE };
 
 struct helper;
 
-/* Starts it. One with an address inherits a socket that listens there, from `kept` or a new one;
- * where the port is taken, it starts as soon as that is free. spec: all but program, boot, opens
- * and input_fd; config and what spec points to must live as long as the node. NULL: the
- * configuration doesn't want it, or its program is missing, as a warning says. All functions below
- * take NULL. */
+/* Creates a helper and starts it, except that HELPER_STAGED_ARCHIVE begins closed. webd inherits a
+ * listening socket, from `kept` or a new one; if its port is taken, it starts once that is free.
+ * `spec` needs no program, boot, opens or input_fd. `config` and what `spec` points to must live as
+ * long as the node.
+ *
+ * Returns NULL if the helper isn't configured, or if its program is missing, which is logged. All
+ * functions below accept NULL. */
 struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct config *config,
                            const struct process_spec *spec, struct ports *kept,
                            const struct log *log);
-/* Starts one that is closed and has ended, with a message behind its configuration. */
+/* Starts an archived that is closed and has exited. It gets the packed message `attached` after its
+ * configuration. */
 void helper_begin(struct helper *helper, const struct config *config, struct span attached);
-/* Makes it report at once. One that has only just started misses this, and reports anyway. */
+/* Signals archived to report at once. If it has only just started, it misses the signal, but
+ * reports anyway. */
 void helper_wake(struct helper *helper);
-/* Asks it to finish its work and exit. One that waits for its restart is started for that. */
+/* Lets the helper finish its work and exit: wakes it, or starts it if it is waiting for a restart.
+ * A crash no longer restarts it. */
 void helper_finish(struct helper *helper);
-/* Its port, if it has one, outlasts the reload that follows. */
+/* Keeps the helper's listening socket, if it has one, open across the coming reload. */
 void helper_keep_port(const struct helper *helper);
-/* Ends it, and doesn't start it again. It may be closed already. */
+/* Kills the helper's process, and stops restarting it. The helper may be closed already. */
 void helper_close(struct helper *helper);
-/* After helper_close: nobody holds its port any more, so that the next node gets it. */
+/* Whether no process of the helper runs. After helper_close, this means that it has released its
+ * port for the next node. */
 bool helper_has_ended(const struct helper *helper);
 
-/* One without an address reports every few seconds. */
+/* Notes a report from archived, which must send one every few seconds. */
 void helper_on_report(struct helper *helper);
-/* Once a second: where it leaves connections waiting, or owes a report, and does nothing, it hangs,
- * and is replaced. */
+/* Kills the helper if it hangs: it stays idle (patience.h) although connections wait to be
+ * accepted, or its report is overdue. Call it once a second. */
 void helper_look(struct helper *helper);
 
 struct helper_state {
     const char *name;
     int pid;     /* 0: it is about to be started again */
-    bool silent; /* it has owed something for long */
+    bool silent; /* connections or a report have been outstanding for PATIENCE_SILENT_MS */
     uint64_t started_ms;
     unsigned restarts;
 };
-/* False: there is none, or not yet. */
+/* Returns false if the helper is NULL, is closed, or still waits for its port. */
 bool helper_state(const struct helper *helper, struct helper_state *ret_state);

@@ -4,7 +4,7 @@
 
 #include "common/config.h"
 
-/* ERR_CONFIG: the directory has the original's data, and the error says what to do. */
+/* Returns ERR_CONFIG if the directory has the original's data. *error then says what to do. */
 enum err original_refuse_data(const char *dir, struct buf *error) MUST_CHECK;
 /* Prints a warning for each variable, file and directory that only the original would use. */
 void original_warn(const struct config *config);

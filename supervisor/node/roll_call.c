@@ -79,7 +79,7 @@ enum err roll_call_check_peer(struct node *node, struct buf *error)
     return runs ? ERR_CONFIG : ERR_OK;
 }
 
-/* After a failure there are no presences, which the command notices. */
+/* Starts the roll call's netd. A failure leaves no presences, which the command notices. */
 static void start(struct node *node, const struct msg_reload_req *request)
 {
     struct roll_call *call = node->roll_call;

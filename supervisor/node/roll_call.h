@@ -1,14 +1,17 @@
-/* Before `sierradb archive restore` replaces a store, the empty node asks who runs at the addresses
- * of that store's members. A netd is started for that alone (netd/peers/roll_call.h), because only
- * netd gets the cluster's secret and talks to the network. */
+/* A *roll call* asks who runs at the addresses of a store's members, so that an empty node doesn't
+ * start a second store beside a running one. `sierradb archive restore` requests one before it
+ * replaces a store. A netd is started for that alone (netd/peers/roll_call.h), because only netd
+ * gets the cluster's secret and talks to the network. */
 #pragma once
 
 #include "supervisor/node/internal.h"
 
 /* Starts the roll call that the request names, unless it has begun. Returns false while it runs, or
- * while another one does. Otherwise *ret_presences are valid until the next call. */
+ * while another one does. Otherwise *ret_presences has the rec_presence records of what was found
+ * at the addresses, and is valid until the next call. */
 bool roll_call_poll(struct node *node, const struct msg_reload_req *request,
                     struct span *ret_presences);
-/* Before anything else runs. ERR_CONFIG: this empty node would begin a store of its own, although
- * its only peer is a member of a cluster. */
+/* Returns ERR_CONFIG if this empty node would bootstrap a store of its own, although its only peer
+ * is a member of a cluster. It may run the node's event loop for a roll call, so call it before
+ * anything else is started. */
 enum err roll_call_check_peer(struct node *node, struct buf *error) MUST_CHECK;

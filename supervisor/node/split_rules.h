@@ -1,4 +1,4 @@
-/* What the supervisor decides about a split, in which *parent* buckets are replaced by more
+/* The supervisor's decisions about a split, in which *parent* buckets are replaced by more
  * *children*. The functions are pure; split.c and swap.c act on their results. The children's
  * *staged* replicas are built in DIR/next, and the *swap* after the switch moves the parents to
  * DIR/previous. Each switch or restore gives the store a new *generation*.
@@ -14,11 +14,11 @@
 #include "common/config.h"
 #include "proto/split.h"
 
-/* What meta.json says about splits. */
+/* The state of splits, as meta.json records it. */
 struct split_state {
     struct msg_split_plan plan; /* the newest plan; all zero: none */
-    uint64_t next_generation;   /* of the files in DIR/next; GENERATION_NONE: there are none */
-    uint64_t parent_generation; /* before the last switch; GENERATION_NONE: none is known */
+    uint64_t next_generation;   /* the generation in DIR/next, or GENERATION_NONE */
+    uint64_t parent_generation; /* the one before the last switch; GENERATION_NONE: unknown */
     bool has_previous;          /* DIR/previous holds parents, or is about to */
     bool is_swapping;           /* DIR/buckets may still hold the parents */
 };
@@ -33,9 +33,9 @@ static inline bool split_is_open(const struct split_state *state)
     return split_has_plan(state) && state->plan.phase == SPLIT_OPEN;
 }
 
-/* The plan is open, and DIR/next is recorded for it. */
+/* Whether the plan is open, and DIR/next is recorded for it. */
 bool split_is_staged(const struct split_state *state);
-/* Files of cancelled children or of replaced parents may remain. */
+/* Whether files of cancelled children or of replaced parents may remain. */
 bool split_has_leftovers(const struct split_state *state);
 /* Writes the children that the plan gives to this node, and returns their number. */
 unsigned split_own_children(const struct msg_split_plan *plan, uint32_t node,
@@ -66,7 +66,7 @@ struct split_facts {
     bool is_saved;       /* meta.json on the disk has the present state */
     bool is_busy;        /* staged processes exist, or a directory is being removed */
     bool has_failed;     /* the node can't carry out the open plan */
-    bool has_children;   /* the open plan gives this node some */
+    bool has_children;   /* the open plan places children on this node */
     bool children_serve; /* all buckets have leaders, and this node's replicas have opened intact */
 };
 
@@ -82,7 +82,7 @@ enum split_chore split_next_chore(const struct split_state *state, const struct 
 
 /* --- The swap --- */
 
-/* Which of the directories exist. */
+/* The directories that exist, which show how far the swap has come. */
 struct swap_dirs {
     bool has_buckets;  /* DIR/buckets */
     bool has_retired;  /* DIR/previous/GENERATION, named after the store's new generation */

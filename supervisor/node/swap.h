@@ -8,8 +8,8 @@
 /* Takes the steps that remain, if any. It needs the directory's lock, and no process may run.
  * ERR_IO: *error says which step failed, and the next call goes on from there. */
 enum err swap_complete(struct meta *meta, struct buf *error) MUST_CHECK;
-/* For a command that reads the logs. ERR_AGAIN: DIR/buckets isn't yet the store that meta.json
- * describes, and *error says what to do. */
+/* Checks that a command may read the logs. Returns ERR_AGAIN if DIR/buckets isn't yet the store
+ * that meta.json describes; *error then says what to do. */
 enum err swap_check_complete(const struct meta *meta, struct buf *error) MUST_CHECK;
 /* Durably removes the retired parents, and DIR/previous unless somebody else has files there. */
 enum err swap_remove_parents(const char *dir, struct buf *error) MUST_CHECK;

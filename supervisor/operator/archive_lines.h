@@ -5,4 +5,5 @@
 
 #include "common/buf.h"
 
+/* Appends the lines, wrapped to `columns`, or nothing if the status has no field "archive". */
 void archive_lines_print(const json_t *status, unsigned columns, struct buf *out);

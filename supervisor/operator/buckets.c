@@ -26,11 +26,11 @@
 #include "supervisor/operator/operate.h"
 
 #define POLL_US 200000U
-/* A node that reloads or is restarted answers again within so many polls. */
+/* A node that reloads or is restarted replies again within this many polls. */
 #define SILENT_POLLS_MAX 150U
-/* All reachable nodes store a cancel within so many polls. */
+/* All reachable nodes store a cancel within this many polls. */
 #define CANCEL_POLLS_MAX 150U
-/* In a pipe, a changed state gets a new line after so many polls. */
+/* Output that isn't a terminal gets at most one line of progress in this many polls. */
 #define LINE_POLLS 25U
 #define LINE_LEN   512U
 #define LINE_UP    "\033[A\r\033[K"
@@ -41,9 +41,9 @@ struct watch {
     struct config config;
     struct control_client *client;
     bool is_json;
-    unsigned columns;         /* of the terminal; 0: the output is no terminal */
+    unsigned columns;         /* the terminal's width; 0: the output is no terminal */
     json_int_t from, to;      /* the bucket counts */
-    json_int_t number_before; /* of the last plan that isn't the command's own */
+    json_int_t number_before; /* the number of the last plan before the command's own */
     bool is_introduced;
     char line[LINE_LEN]; /* the state as it was printed last */
     unsigned polls, printed_poll;
@@ -312,7 +312,7 @@ static void print_end(struct watch *watch, enum outcome outcome, const json_t *p
                    watch->to);
         print_text(watch, &text, stdout);
     }
-    /* After an operator's cancel, that command removes the generation. */
+    /* If an operator has cancelled the plan, that `--cancel` removes the generation itself. */
     if (!watch->is_json && strcmp(text_of(plan, "reason"), SPLIT_REASON_OPERATOR) != 0)
         print_removal(watch, plan, outcome, stdout);
 }

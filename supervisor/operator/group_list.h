@@ -1,21 +1,24 @@
-/* The section `groups` of INFO, as the command line reads and prints it. Pure. */
+/* Parses and prints the section `groups` of INFO, for the command line. Each consumer group has a
+ * line there, whose values are percent-encoded. The module is pure. */
 #pragma once
 
 #include "common/buf.h"
 
-/* Takes the next group off the section. *ret_line: its fields, "key=$all,name=g,lag=0". */
+/* Takes the next group off the section, or returns false at its end. *ret_line gets the group's
+ * fields, such as "key=$all,name=g,lag=0". */
 bool group_list_next(struct span *section, struct span *ret_line);
-/* The value of the section's line "NAME:value"; empty: there is none. */
+/* Returns the value of the section's line "NAME:value", or an empty span if there is none. */
 struct span group_list_find(struct span section, const char *name);
 
-/* A field's value as it stands there; empty, and as a number 0, if the line has no such field. */
+/* Both return a field's value, without decoding it. A missing field is empty, or 0. */
 struct span group_line_field(struct span line, const char *field);
 uint64_t group_line_number(struct span line, const char *field);
 /* Appends a field's value without its percent-encoding. */
 void group_line_text(struct span line, const char *field, struct buf *out);
-/* "key" or "stream"; NULL for a group on one stream, which keeps no order. */
+/* Returns the unit in which the group keeps events in order: "key" or "stream". Returns NULL for a
+ * group on one stream, which keeps no order. */
 const char *group_line_order(struct span line);
-/* The members of a JSON object, without its braces. Scripts rely on the keys. */
+/* Appends the group as the members of a JSON object, without braces. Scripts rely on the keys. */
 void group_line_print_json(struct span line, struct buf *out);
 
 /* Appends a word of INFO or of a bucket's statistics without its percent-encoding. */

@@ -13,7 +13,7 @@
 struct scan {
     const uint8_t *at, *end;
     unsigned depth;
-    const char *expected; /* after a failure: what should stand at `at` */
+    const char *expected; /* a failed scan sets this to what it expected at `at` */
 };
 
 static bool scan_value(struct scan *scan);

@@ -5,17 +5,17 @@
 
 #include "proto/messages.h"
 
-/* A netd that has ended is back and heard within this time. */
+/* A netd that has crashed is restarted and heard from within this time. */
 #define LEAVING_AWAY_MS 2000U
 
 struct leaving {
     uint64_t node;
-    bool alive, taken_back, empty;
-    unsigned moves;   /* copies that go when their successors vote */
-    unsigned stays;   /* copies that no other node can take */
-    uint64_t unheard; /* index + 1 of a node that must be heard before anything is known; 0: none */
-    bool missed;      /* it is away, and no copy of it is known, */
-    uint64_t missed_ms; /* in all reports since this time */
+    bool alive, taken_back, empty; /* taken_back: the removal was undone */
+    unsigned moves;                /* the node's replicas that go once their successors vote */
+    unsigned stays;                /* the node's replicas that no other node can take */
+    uint64_t unheard;   /* index + 1 of a node that must report before `empty` is known; 0: none */
+    bool missed;        /* the node is unreachable, and no replica is listed on it */
+    uint64_t missed_ms; /* the time since which `missed` has held in every report */
 };
 
 /* Takes the next report. At first, all of `leaving` but `node` is zero. */

@@ -4,5 +4,5 @@
 
 #include "common/buf.h"
 
-/* A line for each value: {"name":"sierradb_ready","type":"gauge","labels":{},"value":1}. */
+/* Appends a line for each value: {"name":"sierradb_ready","type":"gauge","labels":{},"value":1}. */
 void metrics_json_print(struct span text, struct buf *out);

@@ -11,7 +11,7 @@
 struct placeholders {
     struct partition_ends *partitions;
     uint32_t partition_count;
-    uint64_t kept, left_out;
+    uint64_t kept, left_out; /* counts of the lines of `$deletions` */
 };
 
 void placeholders_init(struct placeholders *placeholders, uint32_t partition_count);
@@ -19,18 +19,22 @@ void placeholders_release(struct placeholders *placeholders);
 /* Takes EAPPEND's reply to any line that is stored. */
 void placeholders_on_stored(struct placeholders *placeholders, struct span reply);
 
-/* False: the line is of no deletion log that this store has, and counts as left out. */
+/* Finds the partition for a line of `$deletions`. Returns false, and counts the line as left out,
+ * if this store has no such deletion log, or the line has no id that belongs to it. */
 bool placeholders_find(struct placeholders *placeholders, const struct event_line *line,
                        uint32_t *ret_partition);
-/* Whether the lines have come to the partition's end. Until then, all replies to earlier lines must
- * have been taken before placeholders_adapt, and one to EPSEQ. */
+/* Whether the import is known to have reached the partition's end in this store. Until then,
+ * placeholders_adapt needs the replies to all earlier lines, and the one to EPSEQ. */
 bool placeholders_at_end(const struct placeholders *placeholders, uint32_t partition);
+/* Whether the caller must still send EPSEQ, and pass the reply to placeholders_on_end. */
 bool placeholders_need_end(const struct placeholders *placeholders, uint32_t partition);
 void placeholders_on_end(struct placeholders *placeholders, uint32_t partition, struct span reply);
-/* The event to append for the line. */
+/* Returns the placeholder to append for the line. If the partition has gone on further, it has an
+ * impossible version, so the append succeeds only as the retry of an earlier import's. */
 struct event_line placeholders_adapt(const struct placeholders *placeholders, uint32_t partition,
                                      const struct event_line *line);
-/* Takes the reply to that. False: an error that may not last, so later lines must wait. */
+/* Takes the reply to a placeholder's append. Returns false after an error that may be temporary, so
+ * later lines must wait. */
 bool placeholders_on_reply(struct placeholders *placeholders, struct span reply);
-/* What the user must know: lines for stderr. */
+/* Appends lines for stderr on how many placeholders were kept or left out, and what to do. */
 void placeholders_print(const struct placeholders *placeholders, struct buf *out);

@@ -1,27 +1,28 @@
-/* Scheduled events in the lines of `tail` and `append`. An import stores them without their
- * timers, so it counts those that were still waiting, and the streams that lose their XCFGSET.
- * Pure, but for the time zone. */
+/* Handles scheduled events in the lines of `sierradb tail` and `sierradb append`. An import stores
+ * them without their timers, and doesn't apply XCFGSET's retention policies. So it counts the
+ * streams that lose either, for a warning. The module is pure, except that it uses the time
+ * zone. */
 #pragma once
 
 #include "common/buf.h"
 #include "common/hash_index.h"
 
-/* Each appends nothing unless due_ms is a time: not 0, and not UINT64_MAX. */
+/* Both append the fields `due` and `due_name`, or nothing if due_ms is 0 or UINT64_MAX. */
 void schedules_print_json(uint64_t due_ms, struct span due_name, struct buf *out);
 void schedules_print_text(uint64_t due_ms, struct span due_name, struct buf *out);
 
 /* A zeroed struct is empty. */
 struct schedules {
     struct hash_index waiting;    /* the streams whose last line so far is a schedule */
-    struct hash_index configured; /* those with a retention, by the deletion log so far */
+    struct hash_index configured; /* the streams with a retention policy, by the lines so far */
 };
 
-/* Takes each line in turn. is_due: it has `due` or `due_name`. False: *error says why it mustn't.
- */
+/* Takes each imported line in turn. `name` is its event type, and is_due says that it has `due` or
+ * `due_name`. Returns false, with *error, if it has them although its type isn't $scheduled. */
 bool schedules_take(struct schedules *schedules, struct span stream, struct span name, bool is_due,
                     struct buf *error);
-/* Also takes each line of a deletion log. */
+/* Takes each line of a deletion log, where retention policies are recorded. */
 void schedules_take_deletion(struct schedules *schedules, struct span name, struct span metadata);
-/* A line for stderr about each of the two, if there are any. */
+/* Appends a warning for stderr about each of the two sets, unless it is empty. */
 void schedules_warn(const struct schedules *schedules, struct buf *out);
 void schedules_release(struct schedules *schedules);

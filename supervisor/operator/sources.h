@@ -8,26 +8,26 @@
 #include "supervisor/operator/selection.h"
 
 enum source_kind {
-    SOURCE_STREAM,    /* its events are numbered by their versions */
-    SOURCE_PARTITION, /* by their sequences */
-    SOURCE_ORDER      /* by their positions: `$all` or another ordered key, the only source then */
+    SOURCE_STREAM,    /* events are numbered by version */
+    SOURCE_PARTITION, /* events are numbered by sequence */
+    SOURCE_ORDER      /* events are numbered by position; the only source is a key such as `$all` */
 };
 
-/* What commands call things, for a kind of source. */
+/* The names of the commands and the field with which a kind of source is read. */
 struct source_words {
     const char *scan, *subscribe;
     const char *number; /* the field that numbers its events */
 };
 
 struct source {
-    const char *text; /* as commands name it */
-    struct uuid key;  /* of the stream */
+    const char *text; /* the source's name in commands */
+    struct uuid key;  /* a stream's partition key */
     struct span stream;
-    uint64_t next; /* events are printed from this number on */
-    uint64_t end;  /* behind the last event that was stored when we began */
+    uint64_t next; /* the checkpoint: events are printed from this number on */
+    uint64_t end;  /* the last event's number + 1 at sources_begin; 0: there was none */
 };
 
-/* Where each source begins: so many events behind its first one, or before its end. */
+/* Each source begins at the number `count`, or with from_end that far before its end. */
 struct start {
     bool from_end;
     uint64_t count;
@@ -39,28 +39,29 @@ struct sources {
     const struct source_words *words;
     struct source *list;
     uint32_t count, unfinished; /* unfinished: those with `next` before `end` */
-    char (*numbers)[12];        /* of partitions, as texts */
-    uint64_t common_start;      /* of all partitions; it may lie beyond the end of some */
-    bool share_names;           /* only the partition keys of some streams differ */
+    char (*numbers)[12];        /* the partitions' numbers as strings, for source.text */
+    uint64_t common_start;      /* all partitions' start, even past their end; 0 with from_end */
+    bool share_names;           /* some streams differ only in their partition keys */
 };
 
 /* Keeps pointers into the selection. */
 void sources_init(struct sources *sources, const struct selection *selection, enum source_kind kind,
                   uint32_t partition_count);
 void sources_release(struct sources *sources);
-/* Asks where the sources end. ERR_DOWN: the connection has ended. Any other error: *why says it;
- * ERR_DENIED: this user lacks a permission. */
+/* Asks the node where the sources end, and sets their checkpoints from `start`. ERR_DOWN: the
+ * connection is lost. *why explains any other error, such as ERR_DENIED for a missing
+ * permission. */
 enum err sources_begin(struct sources *sources, struct resp_client *client, struct start start,
                        struct buf *why) MUST_CHECK;
 /* Returns an event's source, or NULL. `key` is the partition key as events have it. */
 struct source *sources_find(const struct sources *sources, uint64_t partition,
                             const struct uuid *key, struct span stream);
-/* The same by what a push with a position names: the partition, the stream or the key. Not where
- * streams share names. */
+/* Returns the source that a subscription's position push names, or NULL. The name is a partition's,
+ * a stream's or a key's, so it is ambiguous if share_names is set. */
 struct source *sources_find_named(const struct sources *sources, struct span name);
 /* Moves the checkpoint to `next`. Returns false if it had got that far already. */
 bool sources_move(struct sources *sources, struct source *source, uint64_t next);
-/* Goes back to an event that stands before the end. */
+/* Moves the checkpoint back to `next`, which must be before the source's end. */
 void sources_rewind(struct sources *sources, struct source *source, uint64_t next);
 /* Appends the arguments FROM ... of a subscription; returns how many. */
 uint32_t sources_add_from(const struct sources *sources, struct buf *command);

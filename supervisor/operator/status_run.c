@@ -39,7 +39,7 @@
 #define REPLY_MS_MIN 2000U
 #define REPLY_MS_MAX 10000U
 
-/* On its own machine the supervisor is asked directly, because netd may be down. */
+/* The node to ask. A local node's supervisor is asked directly, because netd may be down. */
 struct target {
     struct control_client *control; /* NULL: it is asked through `remote` */
     struct config config;

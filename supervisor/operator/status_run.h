@@ -1,4 +1,5 @@
-/* `sierradb status` and `sierradb cluster status`, of this machine's node or with --connect. */
+/* Runs `sierradb status` and `sierradb cluster status`, for the local node or the one that
+ * --connect names. Both functions return the exit status. */
 #pragma once
 
 #include "supervisor/operator/options.h"
