@@ -1,7 +1,8 @@
-/* A thread that has a low priority for CPU and disk, and runs one job at a time. It is often
- * preempted, so it doesn't wake the loop through libuv, which would spin for such a sender.
+/* The thread on which a bucket's merges run, one job at a time, with a low priority for CPU and
+ * disk. It wakes the event loop through an eventfd. With uv_async_send, the loop would spin
+ * whenever this thread is preempted inside that call.
  *
- * All functions are for the loop's thread. */
+ * Call all functions in the event loop's thread. */
 #pragma once
 
 #include <stdatomic.h>
@@ -9,18 +10,18 @@
 
 #include "bucketd/core/env.h"
 
-/* Zeroed is valid: the thread begins with the first job. */
+/* A zeroed struct is valid. The first job creates the thread. */
 struct background {
     struct disk *disk;
-    struct job *job; /* from background_start until its `done` is called; else NULL */
-    atomic_bool has_worked;
+    struct job *job;        /* the running job, or NULL; cleared before its `done` is called */
+    atomic_bool has_worked; /* The thread has finished the job's `work`. */
     uv_thread_t thread;
     uv_sem_t started;
-    int ended; /* an eventfd */
+    int ended; /* the eventfd that wakes the loop */
     uv_poll_t poll;
 };
 
-/* No job may be running. The loop calls the job's `done`. */
+/* Runs the job's `work` in the thread, and then its `done` in the loop. No job may be running. */
 void background_start(struct background *background, uv_loop_t *loop, struct disk *disk,
                       struct job *job);
 /* No job may be running. The loop must run once more before the memory is freed. */

@@ -11,8 +11,8 @@ struct cpu_sample {
 };
 
 struct cpu_wait {
-    int fd;         /* CPU never counts as short if this file couldn't be opened. */
-    unsigned turns; /* This counts the loop's turns since the last sample. */
+    int fd;         /* /proc/self/schedstat; if it couldn't be opened, `is_short` stays false */
+    unsigned turns; /* event-loop iterations since the last sample */
     struct cpu_sample last;
     bool is_short;
 };
@@ -21,5 +21,6 @@ struct cpu_wait {
 void cpu_wait_open(struct cpu_wait *wait);
 /* Call this in each turn of the loop. Returns true if `is_short` has changed. */
 bool cpu_wait_turn(struct cpu_wait *wait, uint64_t now_ns);
-/* Judges the time since the last sample. */
+/* Updates `is_short`. A shortage means that the waits since the last sample were both long on
+ * average and a significant share of the time. */
 void cpu_wait_on_sample(struct cpu_wait *wait, struct cpu_sample sample);

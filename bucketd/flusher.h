@@ -1,7 +1,8 @@
-/* The thread that flushes the log, one job at a time. Unlike libuv's pool, it wakes the loop only
- * if the loop waits for the job. Otherwise the loop finds the end when something else wakes it.
+/* The thread that flushes the log, one job at a time. Unlike libuv's pool, it wakes the event loop
+ * only if the loop waits for the job. Otherwise the loop finds the finished job when something else
+ * wakes it.
  *
- * All functions are for the loop's thread. */
+ * Call all functions in the event loop's thread. */
 #pragma once
 
 #include <stdatomic.h>
@@ -11,13 +12,13 @@
 
 enum flusher_state {
     FLUSHER_RUNNING,
-    FLUSHER_AWAITED, /* it runs, and its end wakes the loop */
+    FLUSHER_AWAITED, /* The job is running, and will wake the loop when it ends. */
     FLUSHER_ENDED,
 };
 
 struct flusher {
     struct disk *disk;
-    struct job *job; /* from flusher_start until flusher_take gives it back; else NULL */
+    struct job *job; /* the current job until flusher_take returns it, or else NULL */
     _Atomic enum flusher_state state;
     uv_thread_t thread;
     uv_sem_t started;
@@ -30,6 +31,6 @@ void flusher_init(struct flusher *flusher, uv_loop_t *loop, struct disk *disk);
 void flusher_release(struct flusher *flusher);
 /* The previous job must have been taken. */
 void flusher_start(struct flusher *flusher, struct job *job);
-/* Returns the job if its work is done, or else NULL. If it is `awaited`, its end then wakes the
- * loop. */
+/* Returns the job if its `work` has ended, or else NULL. With `awaited`, a job that is still
+ * running will wake the loop when it ends. */
 struct job *flusher_take(struct flusher *flusher, bool awaited);

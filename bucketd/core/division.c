@@ -20,22 +20,24 @@
 #include "bucketd/core/split/share.h"
 #include "common/partition_map.h"
 
-/* This id is a placeholder. The restore gives each disk an id of its own later (adopt_log). */
+/* A placeholder: the restore later gives each disk an id of its own (adopt_log). */
 #define DISK_ID_FOR_NOW 1U
 
 struct child {
     struct division_child *own;
-    struct rewrite_start next; /* of its open segment, or of the next one; but for `config` */
-    struct wal_config_at in_force;
-    struct rewrite rewrite; /* has a file from the segment's first entry on */
+    /* The start of the open segment, or else of the next one. open_segment sets its `segment` and
+     * `config`. */
+    struct rewrite_start next;
+    struct wal_config_at in_force; /* the child's last CONFIG entry */
+    struct rewrite rewrite;        /* has a file from the segment's first entry on */
     struct share share;
 };
 
 struct division {
     const struct division_task *task;
     struct child *children;
-    struct wal_point last; /* of the parent's entries that were divided */
-    uint64_t high;         /* of their positions and bounds */
+    struct wal_point last; /* the parent's last entry that was divided */
+    uint64_t high;         /* the highest position or bound up to that entry */
     struct buf bytes;
 };
 

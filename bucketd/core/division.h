@@ -1,5 +1,5 @@
-/* Divides a bucket that doesn't run: its log is read once, and written as the logs of the buckets
- * that have its partitions when there are more buckets (`sierradb restore --buckets`).
+/* Divides a stopped bucket (the parent) for `sierradb restore --buckets`. Its log is read once, and
+ * written as the logs of the buckets that take over its partitions (the children).
  *
  * split/share.h says which child gets what. Entries keep their terms, and every child also gets the
  * parent's NOOP and CONFIG entries, the latter with its own bucket number. Each segment becomes a
@@ -9,21 +9,23 @@
 #include "bucketd/core/log/log.h"
 
 struct division_child {
-    struct disk *disk;        /* its directory, without a log */
+    struct disk *disk;        /* the child's directory, which has no log yet */
     struct wal_config config; /* bucket_count is a multiple of the parent's */
-    uint64_t segments;        /* counts those that were written; begins as 0 */
-    bool has_marks;           /* it got marks of erasures; begins as false */
+    uint64_t segments;        /* result: the number of segments written; must start as 0 */
+    bool has_marks;           /* result: the log has got a CHANGE_DIVIDED (split/share.h) */
 };
 
 struct division_task {
     struct disk *disk; /* the parent's directory; it is only read */
     const struct wal_config *config;
-    uint64_t segments; /* 1 at least */
-    uint64_t last_idx; /* where the log ends; UINT64_MAX: with its last segment, which is sealed */
-    struct division_child *children; /* all of the parent's, or some */
+    uint64_t segments; /* the number of the parent's segments, at least 1 */
+    /* The last entry to divide. UINT64_MAX means all, and the last segment must then be sealed. */
+    uint64_t last_idx;
+    struct division_child *children; /* may be a subset of the parent's children */
     uint32_t child_count;
-    bool marks_erasures;
-    /* Reports that so many more bytes of the parent's files were read. May be NULL. */
+    bool marks_erasures; /* Write a CHANGE_DIVIDED before each erasure. */
+    /* Reports progress: `bytes` of the parent's files were read since the last call. May be
+     * NULL. */
     void (*on_read)(void *ctx, uint64_t bytes);
     void *ctx;
 };

@@ -15,7 +15,7 @@
 
 #include "bucketd/core/timed_disk.h"
 
-/* This is more than any message is delayed. */
+/* The limit exceeds any message's delay, so a delay isn't taken for a wrong clock. */
 #define CLOCK_ERROR_MS_MAX 10000U
 
 static void on_done(struct job *job);
@@ -64,7 +64,7 @@ void env_start_job(struct env *env, struct job *job)
     env->ops->submit(env, job);
 }
 
-/* These jobs have a list of their own, because every turn asks for the oldest of them, while
+/* Awaited jobs have a list of their own, because every turn asks for the oldest of them, while
  * thousands of reads may be running. The clock never goes back, so the list stays sorted. */
 void env_await_job(struct env *env, struct job *job)
 {
@@ -87,8 +87,8 @@ static void on_done(struct job *job)
     job->done(job);
 }
 
-/* Without a bucket, nothing calls env_resume_jobs, so the job is given up. Returns true if the
- * caller should log a warning. */
+/* The job is discarded if no bucket is attached, because nothing would call env_resume_jobs.
+ * Returns true if the caller should log a warning. */
 bool env_retry_job(struct env *env, struct job *job, enum err err)
 {
     if (env->core.reached == NULL) {

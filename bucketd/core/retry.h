@@ -1,6 +1,7 @@
 /* The one rule for background work that has failed: it is tried again, after a pause that doubles
  * from 0.1 s up to ten minutes. So work resumes soon after a short fault, and a lasting fault costs
- * little. The log gets a warning when the failures begin, and then one for each longest pause. */
+ * little. The log gets a warning when the failures begin or their error changes, and again after
+ * each ten-minute pause. */
 #pragma once
 
 #include <stdbool.h>
@@ -13,9 +14,9 @@
 
 /* A zeroed retry is due. */
 struct retry {
-    uint64_t due_ns;   /* The next try waits until then. */
-    uint64_t pause_ns; /* The last failure led to this pause. */
-    enum err err;      /* The last try has failed with this error, unless it is ERR_OK. */
+    uint64_t due_ns;   /* the earliest time for the next try */
+    uint64_t pause_ns; /* the pause after the last failure; 0 after a success */
+    enum err err;      /* the result of the last try */
 };
 
 /* Tells whether a failure with this error deserves a warning. */

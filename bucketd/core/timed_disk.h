@@ -1,5 +1,5 @@
-/* A disk for jobs that tells how long its reads have been waiting. It times each read, not the job
- * or its place in a queue, so a disk with much to do differs from one that hangs. */
+/* A wrapper of the disk for jobs, by which the bucket's thread sees that a read hangs. It times
+ * each read, not the job or its wait in a queue, so a busy disk isn't taken for a hung one. */
 #pragma once
 
 #include "bucketd/core/env.h"

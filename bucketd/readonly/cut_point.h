@@ -10,18 +10,21 @@ struct cut_point_search {
     struct disk *disk; /* the bucket's directory */
     const struct wal_config *wal;
     uint64_t position;
-    /* The entries above after_idx and up to last_idx are looked at. None stands in a segment above
+    /* The search covers the entries after_idx + 1..last_idx. None may be in a segment above
      * `segment`. */
     uint64_t after_idx, last_idx, segment;
-    /* Gets each transaction behind the cut: the newest segment's first. May be NULL. */
+    /* Called for each transaction after the cut: newest segment first, and in the log's order
+     * within a segment. May be NULL. */
     void (*on_beyond)(void *ctx, const struct wal_entry *entry);
     void *ctx;
 };
 
 struct cut_point {
-    struct wal_point last; /* that transaction; idx 0: it isn't among these entries */
-    uint64_t segment;      /* in which it stands */
-    /* The log's hash chain after the first and the last entry that were looked at. */
+    /* The last transaction before the cut; idx is 0 if none is in the range. */
+    struct wal_point last;
+    uint64_t segment; /* the segment that has `last` */
+    /* The log's hash chain after the entries after_idx + 1 and last_idx. `first_chain` is 0 if the
+     * search has ended before it reached that entry's segment. */
     uint64_t first_chain, last_chain;
 };
 

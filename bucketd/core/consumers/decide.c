@@ -302,7 +302,8 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
                decision->consumer != NULL) {
         groups_drop_asker(groups, group, group_find_consumer(group, task->req->consumer));
     } else {
-        /* These changes only move cursors past events that the group doesn't show. */
+        /* The changes need no log entry: they only move cursors past events that the group doesn't
+         * deliver. */
         groups_look_on(groups, changes);
     }
     if (task->req->op == GROUP_READ && group != NULL &&
@@ -318,7 +319,8 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
     if (created != NULL ||
         (task->req->op == GROUP_READ && group != NULL && decision->found.len == 0))
         skips_open_for_group(&events->partitions, buf_span(&task->filter));
-    /* With GROUP_WAKE, blocked consumers wait at that netd, which is told when to read again. */
+    /* GROUP_WAKE means that consumers block in the requesting netd, which is told when to read
+     * again. */
     if (task->req->op == GROUP_READ && group != NULL && decision->reply.outcome != GROUP_TOO_MANY) {
         wakeups_on_read(&consumers->wakeups, group, task->request.link, decision, task->seen_idx,
                         wal_commit_idx(events->wal));

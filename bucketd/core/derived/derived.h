@@ -1,4 +1,4 @@
-/* The one way from the log to the state that is derived from it: the index, the consumer groups,
+/* The only path from the log to the state that is derived from it: the index, the consumer groups,
  * the timers, the deletions, the locks of prepared transactions (holds) and the count of events.
  *
  * Recovery, followers and the leader all report here what happens to the log, so that replicas with
@@ -10,7 +10,7 @@
 #include "bucketd/core/holds/holds.h"
 #include "bucketd/core/index/catalog.h"
 
-/* Set by the bucket, before wal_open. */
+/* The bucket sets all fields before wal_open. */
 struct derived {
     const struct wal *wal;
     struct segments *segments;
@@ -18,7 +18,7 @@ struct derived {
     struct deletions *deletions;
     struct holds *holds;
     uint64_t *stored; /* events in the log, committed or not */
-    bool recovering;  /* until derived_open */
+    bool recovering;  /* true until derived_open */
 };
 
 /* A transaction as the leader has given it to wal_append_tx. */
@@ -27,28 +27,31 @@ struct derived_tx {
     uint64_t first_seq;
     const struct uuid *partition_key;
     const struct wal_event *events;
-    const uint32_t *positions;
+    const uint32_t *positions; /* each event's offset in the segment */
 };
 
-/* Recovery begins with this segment. */
+/* Recovery is about to replay `segment`, which follows the entry `before`. Loads the state up to
+ * that entry from the snapshots. */
 void derived_on_begin(struct derived *derived, uint64_t segment, const struct wal_point *before);
 /* Recovery has ended. */
 enum err derived_open(struct derived *derived, const struct wal_recovery *recovery) MUST_CHECK;
 
 /* The log has one more entry: found by recovery, or received from the leader. */
 void derived_on_entry(struct derived *derived, const struct wal_entry *entry);
-/* A leader calls this instead, for the entry that it has just written. */
+/* Replaces derived_on_entry on a leader, for the entry that it has just appended. */
 void derived_on_written(struct derived *derived);
 /* A shortcut for derived_on_written that spares decoding. Not for events that delete, trim or have
  * extensions, nor for placeholders. */
 void derived_on_tx(struct derived *derived, const struct derived_tx *tx);
-/* The entries from this one on are truncated. Except in recovery, the log's tail still has them. */
+/* The entries from `from_idx` on are being truncated. Except in recovery, they must still be in the
+ * log's tail. */
 void derived_on_cut(struct derived *derived, uint64_t from_idx);
-/* The entries up to this one are committed. Call it before readers see that entry. */
+/* The entries up to `idx` are committed. Call it before readers can see them. */
 void derived_on_commit(struct derived *derived, uint64_t idx);
-/* The log has left the segment before this one. */
+/* The log has rolled over to `new_segment`. Starts writing the previous segment's snapshots and
+ * index files. */
 void derived_on_roll(struct derived *derived, uint64_t new_segment);
-/* This replica doesn't lead any more. */
+/* The replica has lost its leadership. */
 void derived_on_deposed(struct derived *derived);
 
 /* Returns false if derived_on_commit has nothing to do for the entries that the log has now. */

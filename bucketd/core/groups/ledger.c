@@ -126,14 +126,13 @@ void ledger_open(struct ledger *ledger, bool damaged)
 {
     if (damaged && ledger->may_have_groups)
         lose(ledger, "the newest segment is damaged");
-    /* During recovery, a table with `defers_from` schedules queues further changes in a backlog,
-     * which is applied later. Recovery has ended, and 0 turns that off. */
+    /* Only recovery defers changes of schedules to a backlog (timers/table.h). */
     ledger->timers.defers_from = 0;
     ledger_on_commit(ledger, wal_commit_idx(ledger->wal));
     const uint64_t newest = wal_segment(ledger->wal);
     if (newest > 0 && snapshot_is_large(timer_table_saved_bytes(&ledger->timers))) {
         ledger->prunings_left = PRUNINGS_AFTER_LARGE;
-        /* Without bytes, the job only prunes. */
+        /* An empty buffer makes the job only prune old snapshots. */
         submit(ledger, newest - 1, &(struct buf){0});
     }
 }

@@ -16,7 +16,7 @@
 
 #include "common/buf.h"
 
-/* A page survives being picked once for each use, but at most so often. */
+/* Each use lets a page survive one pick, up to this limit. */
 #define CACHED_PAGE_USES_MAX 3U
 
 struct cached_page {
@@ -35,7 +35,7 @@ struct index_cache {
     struct buf scratch;    /* Owners join bytes that lie in two pages here. */
 };
 
-/* All pages were dropped before. */
+/* All pages must have been dropped, and all memory unpinned. */
 void index_cache_release(struct index_cache *cache);
 
 /* Returns the bytes of a slot's page, and counts a use. NULL: the slot is empty. */
@@ -51,10 +51,10 @@ static inline const void *index_cache_use(struct cached_page *page)
 void *index_cache_add(struct index_cache *cache, struct cached_page **slot, size_t len);
 /* Frees the pages of `count` adjacent slots. Some may be empty. */
 void index_cache_drop(struct index_cache *cache, struct cached_page **slots, size_t count);
-/* Evicts pages until at most so many bytes are held, or no page is left. */
+/* Evicts pages until the cache holds at most `bytes`, or no page is left. */
 void index_cache_evict(struct index_cache *cache, uint64_t bytes);
 
-/* Counts memory that can't be evicted, such as a file's header and slots. Pages give way to it. */
+/* Charges memory that can't be evicted, such as a file's header and slots, to the budget. */
 static inline void index_cache_pin(struct index_cache *cache, uint64_t bytes)
 {
     cache->bytes += bytes;

@@ -207,7 +207,8 @@ const uint8_t *index_file_at(struct index_file *file, uint64_t offset, uint64_t 
     return bytes != NULL ? bytes + offset % INDEX_PAGE : join_cached(file, offset, len);
 }
 
-/* This function and the next stand apart, so that the usual case saves no registers for them. */
+/* load_range and join_cached aren't inlined, so that the fast path of index_file_at saves no
+ * registers for them. */
 __attribute__((noinline)) static const uint8_t *load_range(struct index_file *file, uint64_t offset,
                                                            uint64_t len)
 {

@@ -11,10 +11,10 @@ struct segment_inventory {
     bool has_edition;
     uint64_t edition; /* the version of the segment's file, from its header */
     bool has_index;   /* All three index files exist. */
-    bool has_counts;  /* false if the header of the index is damaged */
+    bool has_counts;  /* false if the header of the index is missing or corrupt */
     struct index_counts counts;
-    enum index_origin origin;
-    bool lacks_terms; /* The segment has tags, and their index file is missing. */
+    enum index_origin origin; /* whether the index was built from this data file */
+    bool lacks_terms;         /* The segment has tags, and their index file is missing. */
 };
 
 /* Blocks, and may run in a job. `salt` names the segment. */

@@ -1,12 +1,12 @@
-/* The origin ties an index file to the data.evts it was made from. Compaction moves the events of a
- * segment, so the index of another edition would lead to the wrong ones, and a lookup would take
- * that for "not found".
+/* Reads what is needed to check an index file's *origin*: that it was built from this version of
+ * its segment's data.evts. Compaction moves a segment's events, so the index of another version
+ * would lead to the wrong ones, and a lookup would take that for "not found".
  *
- * An index file has the checksum of its segment's footer, which covers the file's length, the chain
- * and the number of emptied events. A file of version 0.5.0 or before lacks it. That one must have
- * the segment's last event at its true offset.
+ * An index file has the checksum of its segment's footer, which covers the data's length, the hash
+ * chain and the number of emptied events. An index file of version 0.5.0 or before lacks that
+ * checksum, and must instead list the segment's last event at its true offset.
  *
- * The errors are those of the disk. Only this folder includes it. */
+ * Both functions also return the disk's errors. The header is private to this directory. */
 #pragma once
 
 #include "bucketd/core/log/event.h"
@@ -16,7 +16,7 @@ enum err origin_read_footer(struct disk *disk, const char *dir, const struct for
                             struct segment_footer *ret_footer) MUST_CHECK;
 
 struct origin_event {
-    struct buf bytes; /* The event is a view of these. The caller releases them. */
+    struct buf bytes; /* `event` points into this buffer, which the caller releases. */
     struct event_read event;
     uint32_t offset;
 };

@@ -18,18 +18,18 @@ struct segment_file {
 };
 extern const struct segment_file segment_files[SEGMENT_FILES];
 
-/* Both write a snapshot, take *bytes and leave it empty. The first one uses a job, the second is
- * for recovery. After a failure, both go on in a job that is retried. */
+/* Both functions write a snapshot, take ownership of *bytes and leave it empty. The first starts a
+ * job. The second blocks, and is for recovery. Both retry in a job after an error of the disk. */
 void segment_file_submit(struct env *env, enum segment_file_kind kind, uint64_t segment,
                          struct buf *bytes);
 void segment_file_write(struct env *env, enum segment_file_kind kind, uint64_t segment,
                         struct buf *bytes);
-/* Like segment_file_submit, and then removes needless older snapshots (log/snapshot.h). Without
- * bytes, it only removes. */
+/* Like segment_file_submit, and then prunes older snapshots (log/snapshot.h). If *bytes is empty,
+ * it only prunes. */
 void segment_file_supersede(struct env *env, enum segment_file_kind kind, uint64_t segment,
                             struct buf *bytes);
 void segment_file_warn(const struct env *env, enum segment_file_kind kind, uint64_t segment,
                        enum err err);
-/* Passes the job of a segment's file to env_retry_job, and warns if that is due. */
+/* Schedules the retry of a job that has failed to write such a file, and warns as retry.h says. */
 void segment_file_retry(struct env *env, enum segment_file_kind kind, struct job *job,
                         enum err err);

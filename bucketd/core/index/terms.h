@@ -1,9 +1,9 @@
-/* The index of tags. It maps a term, a 64-bit hash, to the ascending positions (offsets in
+/* The index of tags. It maps a *term*, a 64-bit hash, to the ascending *positions* (offsets in
  * data.evts) of one segment's events that have it.
  *
- * An event with tags has the terms (key, tag) and (tag) for each of its tags, and (name) once. An
- * event without tags has none. Different texts may have the same term, so a position is only a
- * candidate: the event decides. Like all of the index, it knows nothing of watermarks.
+ * An event with tags has a term for its type (`name`), and two for each tag: with and without its
+ * partition key. An event without tags has none. Terms may collide, so a position is only a
+ * candidate, and the caller must check the event. The index also lists uncommitted events.
  *
  * catalog.h has the lookups in a bucket's segments and summaries. */
 #pragma once
@@ -25,13 +25,13 @@ uint64_t term_of_tag(const struct term_space *space, const struct uuid *partitio
                      struct span tag);
 uint64_t term_of_name(const struct term_space *space, struct span name);
 
-/* Goes through the terms of an event. A term may come more than once. */
+/* An iterator over the terms of an event. A term may come more than once. */
 struct event_terms {
     const struct term_space *space;
     struct uuid partition_key;
     struct span name, rest;
     struct span tag; /* unless empty, the tag whose term with the key comes next */
-    bool named;
+    bool named;      /* The type's term was returned already, or the event has no terms. */
 };
 struct event_terms event_terms_begin(const struct term_space *space,
                                      const struct index_event *event);
@@ -41,20 +41,22 @@ bool event_terms_next(struct event_terms *terms, uint64_t *ret_term);
  * but not their tags. */
 void index_add_term(struct index *index, uint64_t term, uint32_t position);
 
-/* A term's positions in one index, and a cursor in them. It holds no pointer, and survives
- * attempts, appends (which it doesn't see) and the closing of the files. It is void after a cut,
- * and when the index changes its form (segments->sealed, segments->moves). */
+/* A cursor over a term's positions in one index. It holds no pointer, so it survives retries after
+ * ERR_AGAIN, appends (which it doesn't see) and the closing of the files. It is invalid after a
+ * truncation, and once the index moves into files or is replaced (segments->sealed and
+ * segments->moves count those). */
 struct term_list {
-    uint32_t count; /* at least 1 */
-    uint32_t list;
+    uint32_t count; /* the number of positions, at least 1 */
+    uint32_t list;  /* locates the positions in the index */
     uint32_t at;    /* where the last seek has ended; UINT32_MAX before the first */
     uint32_t steps; /* positions that seeks have compared; the owner may reset it */
 };
 
 /* Returns how many different terms the segment has. 0 means that none of its events has tags. */
 uint32_t index_term_count(const struct index *index);
-/* ERR_NOTFOUND: no event of the segment has it. ERR_CORRUPT: tag.tidx is missing or damaged, and
- * the owner rebuilds the index. ERR_AGAIN if the disk is the pager's. */
+/* Opens a cursor over the term's positions. ERR_NOTFOUND: no event of the segment has the term.
+ * ERR_CORRUPT: tag.tidx is missing or corrupt, and the index must be rebuilt. ERR_AGAIN: the pager
+ * must read from the disk first. */
 enum err index_find_term(struct index *index, uint64_t term, struct term_list *ret_list) MUST_CHECK;
 /* A hint for the CPU's caches: the term will be looked up soon. */
 void index_expect_term(const struct index *index, uint64_t term);
@@ -72,5 +74,5 @@ enum err index_seek_term(struct index *index, struct term_list *list, uint32_t f
 bool index_term_has(struct index *index, uint64_t term, uint32_t position);
 
 /* Returns ERR_NOTFOUND if none of the summary's segments has the term, and ERR_OK if one may, or if
- * the filter is damaged. ERR_AGAIN is the pager's. */
+ * the filter is corrupt. ERR_AGAIN: the pager must read from the disk first. */
 enum err index_summary_find_term(struct index_summary *summary, uint64_t term) MUST_CHECK;

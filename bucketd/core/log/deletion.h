@@ -1,8 +1,8 @@
 /* The record of what a deletion does to one stream. The event that logs the deletion stores it
  * (MORE_DELETES in event.h), with varints for numbers that have no width here:
  *
- *   stream's length u8 | stream | partition key | next | first before | by how much it rises |
- *   erased below | count | number of versions | versions, u64 each
+ *   stream's length u8 | stream | partition key | next | first_before | first - first_before |
+ *   erased_below | count | number of versions | versions, u64 each
  *
  * An event has one of these for each stream, all of its own partition. */
 #pragma once
@@ -13,11 +13,12 @@
 struct deletion {
     struct span stream;
     struct uuid partition_key;
-    uint64_t next;                /* the stream's next version */
-    uint64_t first_before, first; /* the versions below `first` are trimmed */
-    uint64_t erased_below;        /* the versions below it are erased ... */
-    struct span versions;         /* ... and these: see deletion_version */
-    uint64_t count;               /* what the client is told */
+    uint64_t next; /* the stream's next version */
+    /* The stream's first untrimmed version, before and after the deletion. */
+    uint64_t first_before, first;
+    uint64_t erased_below; /* The versions below it are erased. */
+    struct span versions;  /* further erased versions, ascending; see deletion_version */
+    uint64_t count;        /* the number of deleted events, for the client's reply */
 };
 
 void deletion_write(struct buf *out, const struct deletion *deletion);
@@ -42,5 +43,5 @@ static inline bool deletion_erases(const struct deletion *deletion)
 
 /* Tells whether this version of the stream is trimmed or erased after the deletion. */
 bool deletion_takes(const struct deletion *deletion, uint64_t version);
-/* Returns the first such version from this one on, or UINT64_MAX if there is none. */
+/* Returns the first trimmed or erased version at or above `version`, or UINT64_MAX if none is. */
 uint64_t deletion_next_taken(const struct deletion *deletion, uint64_t version);

@@ -8,13 +8,15 @@
 
 struct entries {
     struct wal_front front;
-    struct wal_pass begin; /* only opened: the state at the segment's beginning */
-    uint64_t idx;          /* of the last entry that was given; may be raised before the first */
+    struct wal_pass begin; /* never advanced, so it has the log's state at the segment's start */
+    /* The index of the last entry returned. The caller may raise it before the first entries_next,
+     * to skip entries. */
+    uint64_t idx;
 
     struct wal_scan scan;
     struct wal_reader reader;
     struct history_read read;
-    struct span left; /* of read.entries */
+    struct span left; /* the part of read.entries that wasn't returned yet */
 };
 
 /* Initialises *entries in place. entries_close must follow ERR_OK. The errors are those of

@@ -14,19 +14,22 @@
 #include "bucketd/core/log/log.h"
 
 struct prepare {
+    /* The transaction is committed if the event with the id `commit_event` is stored. */
     struct uuid transaction_id, commit_event;
-    uint64_t position; /* POSITION_FLOOR to POSITION_MAX */
-    uint64_t deadline;
-    struct span keys; /* prepared_key (proto/messages_transactions.def), as netd sent them */
-    struct span acks; /* group_acks */
+    uint64_t position; /* the prepare's place in the global order; POSITION_FLOOR to POSITION_MAX */
+    uint64_t deadline; /* the highest position at which the commit event may be stored */
+    struct span keys;  /* prepared_key (proto/messages_transactions.def), as netd sent them */
+    struct span acks;  /* group_acks records: acknowledgements for consumer groups */
+    /* A prepare that is open for longer than `allowance_ms` is overdue. `events_in_all` counts the
+     * transaction's events in all buckets. */
     uint32_t allowance_ms, events_in_all;
-    bool emptied; /* it has lost its keys and acks; ignored by writers */
+    bool emptied; /* Compaction has removed `keys` and `acks`. Ignored when encoding. */
 };
 
 struct settled {
     struct uuid transaction_id;
     bool committed;
-    struct span changes; /* of consumer groups; wal_entry_changes returns them too */
+    struct span changes; /* changes of consumer groups; wal_entry_changes returns them too */
 };
 
 /* The most bytes that a prepare takes without its keys and acks, for wal_fits. */
@@ -39,7 +42,8 @@ static inline uint64_t prepare_bound(const struct prepare *prepare)
  * and the batches that they are in. */
 uint64_t prepare_settle_bound(const struct prepare *prepare);
 
-#define WAL_SETTLED_BOUND (WAL_GROUP_BOUND + sizeof(struct uuid) + 1U) /* and the changes */
+/* The most bytes that a settled entry takes without its changes. */
+#define WAL_SETTLED_BOUND (WAL_GROUP_BOUND + sizeof(struct uuid) + 1U)
 
 /* Call these after wal_fits. They return the entry's index. *ret_entry is valid until the next
  * append. */
@@ -48,7 +52,8 @@ uint64_t wal_append_prepare(struct wal *wal, const struct prepare *prepare,
 uint64_t wal_append_settled(struct wal *wal, const struct settled *settled,
                             struct wal_entry *ret_entry);
 
-/* These append the bytes after the term, as batch_add_short and rewrite_add_short take them. */
+/* Both append an entry's body (the bytes after its term), for batch_add_short or
+ * rewrite_add_short. */
 void prepare_write_body(struct buf *out, const struct prepare *prepare);
 void settled_write_body(struct buf *out, const struct settled *settled);
 /* Appends the whole record of an emptied prepare, with a CRC of 0. `chain` is the log's hash chain

@@ -1,5 +1,5 @@
-/* Snapshots of state that follows the log, taken at the end of a sealed segment (format.h): the
- * frame of their files, the replay that rebuilds a missing one, and the removal of old ones.
+/* Snapshots of state derived from the log, taken at the end of a sealed segment (format.h): the
+ * framing of their files, the replay that rebuilds a missing one, and the removal of old ones.
  *
  * A start needs only the newest snapshot. The one before it is kept in case that is corrupt. Older
  * ones let a replay begin after a corrupt segment, so they are kept where they are cheap: a small
@@ -18,7 +18,7 @@ static inline bool snapshot_is_large(uint64_t bytes)
 }
 
 struct snapshot_kind {
-    const char *name; /* of the file */
+    const char *name; /* the file's name in the segment's directory */
     uint64_t magic, bytes_max;
 };
 
@@ -45,7 +45,8 @@ struct snapshot_replay {
     void *ctx;
     void (*on_entry)(void *ctx, const struct wal_entry *entry);
     void (*on_cut)(void *ctx, uint64_t from_idx);
-    const struct wal_point *before; /* what the segment must follow; NULL: anything */
+    /* The entry that the segment must follow; NULL skips the check. */
+    const struct wal_point *before;
 };
 
 /* Delivers a segment's entries up to the first that is missing, and returns ERR_CORRUPT if one is.

@@ -5,14 +5,14 @@
 
 #include "common/buf.h"
 
-/* Zeroed is empty. */
+/* A zeroed queue is empty. */
 struct uncommitted {
     struct buf bytes;
-    size_t taken; /* the items in so many of the first bytes were taken */
+    size_t taken; /* the offset in `bytes` of the oldest item that wasn't taken */
 };
 
-/* Head and body mean what their owner likes; neither is aligned. Those that are returned are views,
- * and live until the queue changes again. */
+/* `idx` is the index of the item's log entry. `head` and `body` are opaque, unaligned bytes. In a
+ * returned item they point into the queue, and are valid until it changes again. */
 struct uncommitted_item {
     uint64_t idx;
     struct span head, body;
@@ -22,12 +22,13 @@ struct uncommitted_item {
 void uncommitted_release(struct uncommitted *queue);
 /* Copies the item to the back. Its idx must not be below that of any other. */
 void uncommitted_push(struct uncommitted *queue, const struct uncommitted_item *item);
-/* Drops the items of the entries from this one on. */
+/* Drops the items of the entries from `from_idx` on. */
 void uncommitted_cut(struct uncommitted *queue, uint64_t from_idx);
-/* Takes the oldest item, if it is committed. Call it until it is false: that frees their memory. */
+/* Takes the oldest item, if it is committed. Call it until it returns false, because only such a
+ * call reclaims the memory of taken items. */
 bool uncommitted_take(struct uncommitted *queue, uint64_t commit_idx,
                       struct uncommitted_item *ret_item);
-/* Goes through the items, the oldest one first. *at begins as 0. */
+/* Iterates over the items, oldest first. *at must start as 0. */
 bool uncommitted_next(const struct uncommitted *queue, size_t *at,
                       struct uncommitted_item *ret_item);
 

@@ -19,7 +19,7 @@
 #include "bucketd/core/env.h"
 
 #define NS_PER_S 1000000000ULL
-/* For this long after an append, the rate is divided by BUSY_PART. */
+/* The rate is divided by BUSY_PART for BUSY_NS after an append. */
 #define BUSY_NS   (NS_PER_S / 10)
 #define BUSY_PART 4U
 /* Merges read about ten bytes for each byte of a large log. They need a margin to catch up. */
@@ -28,7 +28,8 @@
 #define WINDOW_NS NS_PER_S
 /* A bucket keeps its share through pauses of this length. */
 #define LINGER_NS NS_PER_S
-/* This backlog is well above the one at which the rate reaches its ceiling. */
+/* Merges count as behind at this backlog, well above the one at which the rate reaches its
+ * ceiling. */
 #define BEHIND_SEGMENTS 20U
 #define BEHIND_NS       (5 * NS_PER_S)
 

@@ -22,7 +22,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* What is merged, in the order of priority. */
+/* The classes of merges, highest priority first. */
 enum merge_class { MERGE_IDS, MERGE_TERMS, MERGE_RUNS };
 #define MERGE_CLASSES 3U
 
@@ -37,8 +37,8 @@ static inline const char *merge_class_name(enum merge_class which)
 
 /* Both members count segments. */
 struct merge_backlog {
-    uint64_t uncovered; /* These are sealed, and wait for their first merge. */
-    uint64_t overdue;   /* A large merge is this far behind its schedule. */
+    uint64_t uncovered; /* sealed segments that wait for their first merge */
+    uint64_t overdue;   /* how far a large merge is behind its schedule */
 };
 
 /* The part of the node's budget that a bucket may use while it merges. */
@@ -53,17 +53,18 @@ struct merge_pace {
     struct merge_backlog backlogs[MERGE_CLASSES];
     uint64_t due_ns[MERGE_CLASSES];
     uint64_t active_until_ns; /* 0 if the bucket doesn't merge */
-    uint64_t behind_ns;       /* Merges count as behind from then on, if it isn't 0. */
+    uint64_t behind_ns;       /* when a large backlog sets `is_behind`; 0 without one */
     bool is_behind;
 
-    uint64_t log_bytes;               /* at the last turn; UINT64_MAX before the first */
-    uint64_t busy_until_ns;           /* Until then, clients count as appending. */
-    uint64_t window_ns, window_bytes; /* The log has grown by these bytes since that time. */
-    uint64_t append_bytes_per_s;      /* in the window before */
+    uint64_t log_bytes;               /* the log's size at the last turn; UINT64_MAX at first */
+    uint64_t busy_until_ns;           /* Clients count as appending until this time. */
+    uint64_t window_ns, window_bytes; /* the current window's start, and the log's growth in it */
+    uint64_t append_bytes_per_s;      /* the rate of appends in the previous window */
 };
 
 void merge_pace_init(struct merge_pace *pace, uint64_t even_bytes_per_s);
-/* Measures the appends by the size of the log. Returns the next wanted time. */
+/* Measures the rate of appends by the log's growth. Call it in each event-loop iteration. Returns
+ * when it needs the next call, or UINT64_MAX. */
 uint64_t merge_pace_turn(struct merge_pace *pace, uint64_t now_ns, uint64_t log_bytes);
 
 static inline void merge_pace_set_backlog(struct merge_pace *pace, enum merge_class which,
@@ -93,5 +94,6 @@ static inline bool merge_pace_is_active(const struct merge_pace *pace)
 /* Returns the first class that is behind, or MERGE_CLASSES if merges keep up. */
 uint32_t merge_pace_first_behind(const struct merge_pace *pace);
 
-/* The share holds until the bucket stops merging. Without one, the even share is a limit. */
+/* Sets the share that the supervisor grants. It holds until the bucket stops merging, and is
+ * ignored unless the bucket merges. Without one, the even share is the limit. */
 void merge_pace_set_share(struct merge_pace *pace, struct merge_share share);

@@ -16,7 +16,7 @@
  *   4. A sweep or a merge that has failed is tried again, by the rule of retry.h. If an erasure or
  *      a check fails, the owner drops the file, and a merge rebuilds it.
  *   5. The files never cost an append its disk space. They are dropped when the disk is nearly
- *      full, and return when it has room. */
+ *      full, and rebuilt when it has space again. */
 #pragma once
 
 #include "bucketd/core/env.h"
@@ -24,7 +24,7 @@
 
 struct scheduler;
 
-/* This describes one kind of job. */
+/* The owner's callbacks for one kind of job. `plan` and `done` run in the bucket's thread. */
 struct work_ops {
     /* Prepares the next job, and returns ERR_OK if there is one, or else ERR_NOTFOUND. A merge may
      * also return ERR_FULL if it doesn't fit on the disk, or ERR_CHANGED if it has dropped files.
@@ -35,7 +35,7 @@ struct work_ops {
     /* Applies the job's result. Returns the bytes that count against the rate. */
     uint64_t (*done)(struct scheduler *, enum err);
     enum job_kind job_kind;
-    const char *failure; /* This log event tells that a sweep or a merge has failed. */
+    const char *failure; /* the event that is logged if a sweep or a merge fails */
 };
 
 struct scheduler_ops {
@@ -48,7 +48,7 @@ struct scheduler_ops {
     /* Ends the merges that can't go on, and takes the dropped files off the list, as far as a
      * running job allows. Each turn begins with this call. */
     void (*give_way)(struct scheduler *, bool may_merge);
-    const char *removal, *removal_effect; /* This log event follows drop_all. */
+    const char *removal, *removal_effect; /* the event logged after drop_all, and its `effect` */
 };
 
 struct scheduler_config {
@@ -60,16 +60,18 @@ struct scheduler_config {
     /* A bucket's schedulers share this time, before which none of them warns of a removal. */
     uint64_t *quiet_until_ns;
     void *ctx;
-    /* Reports, after scheduler_make_room, that all files are removed that could be. */
+    /* Called after scheduler_make_room, once all files that can be removed are gone. */
     void (*on_room)(void *ctx);
 };
 
 struct scheduler {
-    struct job job; /* It must be the first member. A merge's plan names the indexes it reads. */
+    /* `job` must be the first member. A merge's `plan` sets job.segment and job.indexes to the
+     * segments whose indexes it reads. */
+    struct job job;
     struct scheduler_config config;
     const struct scheduler_ops *ops;
-    const struct work_ops *work; /* The running job is of this kind. NULL means that none runs. */
-    enum err err;                /* This is the job's result. */
+    const struct work_ops *work; /* the kind of the running job, or NULL if none runs */
+    enum err err;                /* the result of its `run` */
     uint64_t began_ns;
 
     bool is_erasing;
@@ -89,12 +91,12 @@ struct scheduler {
 void scheduler_init(struct scheduler *scheduler, const struct scheduler_config *config,
                     const struct scheduler_ops *ops);
 /* Starts the most urgent job that is due. Merges and checks pause while may_merge is false. Returns
- * the next wanted time. */
+ * when it needs the next call, or UINT64_MAX. */
 uint64_t scheduler_turn(struct scheduler *scheduler, uint64_t now_ns, bool may_merge);
 
-/* Has the erase jobs run at this rate until their plan finds none. */
+/* Begins an erasure: erase jobs run at this rate until their `plan` finds no more work. */
 void scheduler_erase(struct scheduler *scheduler, uint64_t bytes_per_s);
-/* Has all files read once. */
+/* Begins a check, which reads all files once to find corruption. */
 static inline void scheduler_check(struct scheduler *scheduler)
 {
     scheduler->is_checking = true;
@@ -103,10 +105,10 @@ static inline void scheduler_check(struct scheduler *scheduler)
  * failed. Otherwise it returns ERR_AGAIN. */
 enum err scheduler_swept(const struct scheduler *scheduler);
 
-/* Tells whether the disk has so many bytes free, and inodes to spare. */
+/* Tells whether the disk has `bytes` free, and inodes to spare. */
 bool scheduler_has_room(const struct scheduler *scheduler, uint64_t bytes);
 /* Drops all files, because other work has found the disk full. */
 void scheduler_drop_for_room(struct scheduler *scheduler);
-/* Does the same for the log. If it returns true, files are being removed, and on_room follows in a
- * turn. */
+/* Drops all files, because the log has found the disk full. Returns true if space is being freed,
+ * or just was. A later scheduler_turn then calls on_room. */
 bool scheduler_make_room(struct scheduler *scheduler);

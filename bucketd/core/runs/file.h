@@ -1,7 +1,7 @@
 /* Reads one file of a sorted run, on any disk and in any thread. A run is a derived copy of
  * segments, sorted by stream hash. Its file has a *slot* for each hash, with a *slice* (a stream's
  * state and newest events) for each stream, and a directory of the slots in pages. Nothing is
- * believed before its checksum is verified.
+ * used before its checksum is verified.
  *
  * Errors: ERR_CORRUPT, and those of the disk. */
 #pragma once
@@ -12,10 +12,10 @@
 struct run_file {
     struct run_header header;
     char path[RUN_PATH_LEN];
-    uint32_t base; /* This is the salt of its CRCs. */
+    uint32_t base; /* the salt of the file's CRCs */
     uint32_t page_count;
-    uint32_t *first_hashes;     /* Each page begins with one of these. */
-    struct cached_page **pages; /* The index cache keeps pages here (runs.c). */
+    uint32_t *first_hashes;     /* the first hash of each directory page */
+    struct cached_page **pages; /* each directory page in the index cache, or NULL (runs.c) */
 };
 
 struct run_slot {
@@ -40,7 +40,8 @@ static inline uint64_t run_file_bytes(const struct run_file *file)
     return file->header.directory + file->page_count * (sizeof(struct run_page) + sizeof(uint32_t));
 }
 
-/* The header says whose file it is, which the caller must check. */
+/* Reads and verifies the header and the pages' first hashes, and keeps no file open. The caller
+ * must check that header.id belongs to its log. */
 enum err run_file_open(struct disk *disk, const char *path, struct run_file **ret_file) MUST_CHECK;
 /* None of the file's pages may still be in the index cache. */
 void run_file_free(struct run_file *file);
@@ -50,7 +51,7 @@ bool run_file_find_page(const struct run_file *file, uint32_t hash, uint32_t *re
 enum err run_file_read_page(struct disk *disk, struct file *handle, const struct run_file *file,
                             uint32_t number, struct run_page *page) MUST_CHECK;
 bool run_page_find(const struct run_page *page, uint32_t hash, struct run_slot *ret_slot);
-/* Appends the slot to `out`. *ret_slices is a view of the bytes behind its CRC. */
+/* Appends the slot to `out`. *ret_slices is a view of the bytes after its CRC. */
 enum err run_file_read_slot(struct disk *disk, struct file *handle, const struct run_file *file,
                             struct run_slot slot, struct buf *out,
                             struct span *ret_slices) MUST_CHECK;
@@ -61,14 +62,14 @@ void run_slot_seal(uint32_t base, struct run_slot slot, uint8_t *bytes);
 struct run_reader {
     const struct run_file *file;
     uint64_t hash_from;
-    uint64_t hash;       /* The last slice has this hash. */
-    uint64_t read_bytes; /* This counts the bytes of the slots that were delivered. */
+    uint64_t hash;       /* the hash of the last slice returned */
+    uint64_t read_bytes; /* the total size of the slots delivered so far */
 
     uint32_t next_page, next_slot;
     struct run_page page;
-    struct buf window;
+    struct buf window; /* read-ahead: the file's bytes from `window_offset` on */
     uint32_t window_offset;
-    struct span slices; /* This is the rest of the current slot. */
+    struct span slices; /* the unread rest of the current slot */
 };
 
 /* The reader must be zeroed, or have been used before. */
@@ -79,6 +80,7 @@ enum err run_reader_next(struct run_reader *reader, struct disk *disk,
                          struct slice *ret_slice) MUST_CHECK;
 void run_reader_release(struct run_reader *reader);
 
-/* Checks the slices from *hash on, about so many bytes of them, and moves *hash behind those. */
+/* Verifies about `bytes` of slots from *hash on. Sets *hash to where the next call continues, which
+ * is header.hash_end at the file's end. */
 enum err run_file_check(struct disk *disk, const struct run_file *file, uint64_t bytes,
                         uint64_t *hash) MUST_CHECK;

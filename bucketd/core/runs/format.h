@@ -1,4 +1,4 @@
-/* The files of sorted runs: little-endian.
+/* The file format of sorted runs. Numbers are little-endian.
  *
  * A run is a derived copy of consecutive sealed segments, in which each stream lies in one piece: a
  * slice (slice.h). It is sorted by the top 32 bits of the streams' hashes, and split into files
@@ -30,7 +30,7 @@
 #define RUN_PATH_LEN 64U
 #define RUN_HASH_END (UINT64_C(1) << 32)
 
-/* This tells which run of which log a file belongs to. */
+/* Identifies a run, and the log that it was derived from. */
 struct run_id {
     struct uuid cluster_id;
     uint64_t bucket, disk_id;
@@ -42,10 +42,10 @@ struct run_header {
     uint32_t version;
     uint32_t crc; /* covers this struct with this field 0, and the pages' first hashes */
     struct run_id id;
-    uint64_t hash_from, hash_end;
+    uint64_t hash_from, hash_end; /* The file covers the hashes hash_from..hash_end - 1. */
     uint64_t chain; /* the log's hash chain at the end of the run's segments, in any edition */
-    uint32_t directory, slots;
-    uint32_t has_copies : 1; /* 0 if all items are addresses, so that the file has no content */
+    uint32_t directory, slots; /* the directory's offset, and the number of slots */
+    uint32_t has_copies : 1;   /* 0 if all items are addresses, so that the file has no content */
     uint32_t stamp : 31; /* see run_stamp_of; 0 without copies, or from version 0.5.0 and before */
     uint32_t families;   /* the sum of run_edition_family over the run's segments */
     uint64_t items;      /* the count over all slices */
@@ -70,8 +70,9 @@ static inline uint64_t run_next_edition(uint64_t edition, uint32_t random)
 }
 
 /* A file from before an erasure has the same chain and families as one from after it. So a file
- * with copies names `uncut` of struct erased, which rises with each compaction that erases. A start
- * drops a file with a lower stamp, such as one that was put back from a copy of the directory. */
+ * with copies has a *stamp*, made from `uncut` of struct erased, which rises with each compaction
+ * that erases. A start drops a file with a lower stamp, such as one that was put back from a copy
+ * of the directory. */
 #define RUN_STAMP_MAX 0x7fffffffU
 static inline uint32_t run_stamp_of(uint64_t uncut)
 {
@@ -86,7 +87,7 @@ struct run_entry {
 struct run_page {
     uint32_t crc; /* covers the rest of the page */
     uint32_t count;
-    struct run_entry entries[RUN_PAGE_SLOTS + 1]; /* one more tells where the last slot ends */
+    struct run_entry entries[RUN_PAGE_SLOTS + 1]; /* the extra offset ends the last slot */
 };
 _Static_assert(sizeof(struct run_page) == FORMAT_BLOCK, "fixed layout");
 
@@ -95,8 +96,7 @@ _Static_assert(sizeof(struct run_page) == FORMAT_BLOCK, "fixed layout");
 struct run_address {
     uint32_t zero;
     uint32_t segment, offset;
-    uint32_t edition; /* These are the low bits of the segment's edition. In another one, the offset
-                         is stale. */
+    uint32_t edition; /* the low bits of the segment's edition; `offset` is stale in any other */
 };
 _Static_assert(sizeof(struct run_address) == 16, "fixed layout");
 

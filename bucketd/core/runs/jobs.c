@@ -28,7 +28,8 @@
  * since a rebuild never pays for less. */
 #define REBUILD_COST 2U
 #define SMALL_PART   16U
-/* For each of its segments, a merge may hold this part of the index cache, within bounds. */
+/* A merge's memory for each input segment is the index cache's size divided by MEMORY_PART, within
+ * these bounds. */
 #define MEMORY_PART      16U
 #define MEMORY_BYTES_MIN (4U << 10)
 #define MEMORY_BYTES_MAX (8U << 20)

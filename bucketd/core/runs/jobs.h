@@ -18,32 +18,32 @@
 
 struct run_jobs_config {
     struct runs *runs;
-    enum run_content content; /* It is never RUN_CONTENT_AUTO. */
-    uint64_t file_bytes;
+    enum run_content content; /* never RUN_CONTENT_AUTO */
+    uint64_t file_bytes;      /* the size limit of a run's files */
     void *ctx;
     /* Reports that events of this segment can't be read. */
     void (*on_damage)(void *ctx, uint64_t segment);
 };
 
 struct run_jobs {
-    struct scheduler scheduler; /* It must be the first member. */
+    struct scheduler scheduler; /* must be the first member */
     struct run_jobs_config config;
 
-    struct run_merge *merge; /* It writes the current file, or is NULL between two files. */
-    uint64_t merged_hash;    /* The current file has come up to this hash. */
+    struct run_merge *merge; /* the merge of the current file; NULL between two files */
+    uint64_t merged_hash;    /* the hash that this merge has reached */
 
-    const struct erasures *erasures; /* The scheduler's erasure takes its batches from this set, */
-    size_t erasures_at;              /* from this position on. */
-    uint64_t erased_segment;         /* This segment has all of them, or it is RUNS_ANY_SEGMENT. */
-    uint64_t trim_bytes; /* Erasures of single segments have cost this compaction so much. */
+    const struct erasures *erasures; /* the set passed to run_jobs_erase */
+    size_t erasures_at;              /* the cursor in that set, for the next batch */
+    uint64_t erased_segment;         /* the segment with all its events, or RUNS_ANY_SEGMENT */
+    uint64_t trim_bytes; /* the I/O that this compaction has spent on erasures of single segments */
     struct run_erasures batch;
-    uint64_t batch_segment;   /* This is the job's copy of erased_segment. */
-    const struct run *failed; /* This is the oldest run in which the batch has failed. */
+    uint64_t batch_segment;   /* the running job's copy of erased_segment */
+    const struct run *failed; /* the oldest run in which the batch has failed */
 
-    uint64_t check_from, check_hash; /* The check has come to this run and hash. */
+    uint64_t check_from, check_hash; /* the check's cursor: a run's first segment, and a hash */
     const struct run *checked;
 
-    uint64_t merges, merged_bytes; /* counters */
+    uint64_t merges, merged_bytes; /* metrics: completed merges, and the bytes that merges read */
 };
 
 void run_jobs_init(struct run_jobs *jobs, const struct run_jobs_config *config,
@@ -51,18 +51,20 @@ void run_jobs_init(struct run_jobs *jobs, const struct run_jobs_config *config,
 /* Opens the runs. Call it after segments_open. */
 void run_jobs_open(struct run_jobs *jobs);
 void run_jobs_release(struct run_jobs *jobs);
-/* Drops the runs if they have other content. */
+/* Sets what runs store. A change drops all existing runs. */
 void run_jobs_set_content(struct run_jobs *jobs, enum run_content content);
-/* Reports the backlog, and calls scheduler_turn. */
+/* Reports the backlog to the rate limiter, and returns the result of scheduler_turn. */
 uint64_t run_jobs_turn(struct run_jobs *jobs, uint64_t now_ns, bool may_merge);
 
-/* Begins to take these events out of all runs, at the compaction's own rate. The set may grow
- * meanwhile, but not shrink. `segment` is the one that has them all. Once such calls have cost a
- * compaction as much as rebuilding the runs would, the runs are dropped instead. */
+/* Begins to take these events out of all runs, at the compaction's own rate. The set is borrowed,
+ * and may grow meanwhile, but not shrink. `segment` has all of the events, or is RUNS_ANY_SEGMENT.
+ * Once calls for single segments have cost a compaction more than rebuilding the runs would, the
+ * segment's run and all later ones are dropped instead. */
 #define RUNS_ANY_SEGMENT UINT64_MAX
 void run_jobs_erase(struct run_jobs *jobs, const struct erasures *erasures, uint64_t segment,
                     uint64_t bytes_per_s);
-/* Tells that the compaction has ended or was given up. Its set is no longer used. */
+/* Call this when the compaction has ended or was abandoned. Its set of erasures is no longer
+ * used. */
 void run_jobs_end_compaction(struct run_jobs *jobs);
 /* Returns ERR_AGAIN while the erasure goes on. After ERR_OK, no file of a run has the content, not
  * even after a power cut. */
@@ -71,12 +73,13 @@ static inline enum err run_jobs_erased(const struct run_jobs *jobs)
     return scheduler_swept(&jobs->scheduler);
 }
 
-/* A repair has replaced this segment, perhaps with events that another replica has compacted. */
+/* Call this when a repair has replaced the segment. Its events may come from a replica that has
+ * compacted them, so runs with copies are rebuilt from the segment's run on. */
 void run_jobs_on_repaired(struct run_jobs *jobs, uint64_t segment);
 
-/* This describes the oldest unfinished merge, or else a large one that is about to begin. */
+/* The progress of the oldest unfinished merge, or else of a large one that is about to begin. */
 struct merge_progress {
-    uint64_t segments; /* 0 if there is none */
+    uint64_t segments; /* how many segments the merge covers; 0 without a merge */
     uint64_t percent;
 };
 struct merge_progress run_jobs_progress(const struct run_jobs *jobs);

@@ -18,11 +18,10 @@
 
 /* A stream on its way to the output. Its memory is reused for the next one. */
 struct joined {
-    struct slice slice; /* Its spans are set only when it is written. */
+    struct slice slice; /* join_hash sets the spans just before it writes the slice. */
     uint8_t name[STREAM_ID_LEN_MAX];
     struct buf items;
-    struct buf
-        known; /* An input had the first items in this compressed block, unless it is empty. */
+    struct buf known; /* an input's lz4 block of the first items, for reuse; may be empty */
 };
 
 static enum err begin(struct run_merge *merge, struct disk *disk);

@@ -9,30 +9,31 @@
 #include "bucketd/core/runs/writer.h"
 
 struct run_settings {
+    /* If `has_copies` is false, the run stores only the addresses of events. */
     bool has_copies, compresses;
-    uint64_t file_bytes;   /* No file gets larger. */
-    uint64_t memory_bytes; /* Each segment that is read may take this much. */
+    uint64_t file_bytes;   /* the size limit of a file */
+    uint64_t memory_bytes; /* the memory budget for each input segment */
 };
 
 struct merge_input {
-    const struct run *run; /* This is NULL if the input is a segment. */
+    const struct run *run; /* NULL if the input is a segment, which `sorter` reads */
     size_t next_file;
     struct run_reader reader;
     struct sorter sorter;
-    struct slice slice; /* This is the input's next slice, */
-    uint64_t hash;      /* and this its hash, or RUN_HASH_END at the end. */
+    struct slice slice; /* the input's next slice */
+    uint64_t hash;      /* the hash of `slice`, or RUN_HASH_END at the input's end */
 };
 
 struct run_merge {
     struct run_settings settings;
     atomic_bool is_cancelled; /* Once this is set, a running piece fails soon. */
     struct run_writer writer;
-    struct buf streams; /* These streams have the current hash. */
+    struct buf streams; /* struct joined (merge.c): the streams with the current hash */
 
-    /* The last piece has left these results. */
-    uint64_t read_bytes, hash;
-    struct run_file *file;            /* Whoever takes the complete file sets this to NULL. */
-    const struct merge_input *failed; /* After an error, this input can't be read, or is NULL. */
+    /* The results of the last piece. */
+    uint64_t read_bytes, hash;        /* the bytes that it has read, and its last hash */
+    struct run_file *file;            /* the file, once complete; whoever takes it sets NULL */
+    const struct merge_input *failed; /* the input that has caused an error, or NULL */
 
     uint32_t input_count;
     struct merge_input inputs[]; /* The oldest input comes first. */
@@ -42,5 +43,6 @@ struct run_merge {
 struct run_merge *run_merge_new(const struct runs *runs, const struct run_settings *settings);
 /* Accepts NULL. */
 void run_merge_free(struct run_merge *merge);
-/* Reads about this many bytes of the inputs. It runs in a job. No piece may follow an error. */
+/* Merges about `bytes` of the inputs, in a job. Sets merge->file if that completes the file.
+ * Returns ERR_AGAIN if the merge was cancelled. No piece may follow an error. */
 enum err run_merge_piece(struct run_merge *merge, struct disk *disk, uint64_t bytes) MUST_CHECK;

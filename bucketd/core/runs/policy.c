@@ -21,8 +21,8 @@
  * number of new segments in an unfinished small merge. */
 #include "bucketd/core/runs/policy.h"
 
-/* This many uncovered segments start a merge, and each run is RUN_RATIO times as wide as the next.
- * Then a stream is in about two runs at any size, and an event is written a few times. */
+/* A merge starts at MERGE_SEGMENTS uncovered segments, and each run is RUN_RATIO times as wide as
+ * the next. Then a stream is in about two runs at any size, and an event is written a few times. */
 #define MERGE_SEGMENTS 2U
 #define RUN_RATIO      3U
 /* A run is narrow below this part of all runs' segments, and below this width. A merge takes at
@@ -36,9 +36,9 @@
 #define SMALL_FILES_MAX 8U
 /* While many segments wait, this many runs stay unmerged. That saves several rewrites of each. */
 #define BEHIND_RUNS_MAX 12U
-/* The log should grow by at most this part of a merge's width until the merge ends, */
+/* A merge should end before the log has grown by its width divided by SCHEDULE_PART. */
 #define SCHEDULE_PART 4U
-/* and other merges wait for it once they have covered this part. */
+/* Later merges wait for it once they have covered its width divided by INTERRUPTED_PART. */
 #define INTERRUPTED_PART 2U
 
 static uint32_t first_free_run(const struct runs *runs);

@@ -1,9 +1,10 @@
 /* A bucket's sorted runs, as in an LSM tree: derived copies of its sealed segments, in which each
- * stream lies in one piece. A load therefore takes about two reads at any size. Whatever the runs
- * lack is read from the segments, so any of them may be dropped at any time.
+ * stream lies in one piece. Loading a stream therefore takes about two reads at any size of the
+ * log. Whatever the runs lack is read from the segments, so any run may be dropped at any time.
  *
  * A run is split into files by ranges of the streams' hashes. A merge writes the files of its
- * output in the order of those hashes, and each replaces the inputs for its range at once.
+ * *output* (the new run) in the order of those hashes, and each replaces the inputs for its range
+ * at once. A corrupt or outdated run is made *void*, which marks it to be dropped and rebuilt.
  *
  * These invariants hold between two steps (invariants.c):
  *   1. The complete runs cover consecutive segments, from segment 0 on.
@@ -25,8 +26,7 @@
 #include "bucketd/core/index/catalog.h"
 #include "bucketd/core/runs/file.h"
 
-/* An unfinished merge has up to a dozen inputs. This leaves room for three, one behind the other.
- */
+/* An unfinished merge has up to a dozen input runs. The limit allows for three such merges. */
 #define RUNS_MAX 40U
 /* At most this many merges are unfinished at a time. */
 #define RUN_MERGES_MAX 6U
@@ -35,8 +35,8 @@
 
 struct run {
     uint64_t from, to;   /* The run covers the segments from..to - 1. */
-    struct buf files;    /* These are struct run_file *, ascending by hash, without gaps. */
-    uint64_t void_reads; /* This counts reads of addresses that compaction has made stale. */
+    struct buf files;    /* struct run_file *, ascending by hash, without gaps */
+    uint64_t void_reads; /* reads that have met an address which compaction has made stale */
 };
 
 static inline size_t run_file_count(const struct run *run)
@@ -60,7 +60,7 @@ void run_add_file(struct run *run, struct run_file *file);
 
 /* A hit is one stream's slice in one run. */
 struct run_hit {
-    struct slice slice; /* Its spans are invalid, because the search's buffer may move. */
+    struct slice slice; /* The spans are invalid, because the search's buffer may move. */
     size_t stored_at;   /* The slice's items lie at this offset in the search's slots. */
     struct run *run;
 };
@@ -70,14 +70,14 @@ struct run_hit {
 struct run_search {
     uint32_t partition, hash;
     struct span stream;
-    uint32_t covered; /* The runs answer for this many segments. With 0, none is used. */
-    uint32_t left;    /* The runs of the segments below this one weren't searched yet. */
-    struct buf hits, slots;
+    uint32_t covered;       /* The runs cover the segments below this one. 0: no run is used. */
+    uint32_t left;          /* The runs of the segments below this one weren't searched yet. */
+    struct buf hits, slots; /* the struct run_hit found so far, and the bytes of the slots read */
 
-    /* These members describe the hit that was unpacked last. `offsets` (uint32_t) tells where each
+    /* runs_unpack fills the remaining members for one hit. `offsets` (uint32_t) tells where each
      * event is: in its segment, or as a copy in `items`. `addresses` has a struct run_address for
-     * each. */
-    uint64_t unpacked_next; /* This is its slice's `next`, or 0 if there is none. */
+     * each, whose `zero` isn't 0 for a copy. */
+    uint64_t unpacked_next; /* `next` of the unpacked slice, or 0 if there is none */
     struct buf items, offsets, addresses;
 };
 
@@ -89,21 +89,24 @@ struct runs {
     /* The outputs are what unfinished merges have written so far, the oldest first. */
     struct run outputs[RUN_MERGES_MAX];
     uint32_t output_count;
-    uint64_t void_from;           /* Runs that reach beyond this segment are to be dropped. */
-    uint64_t bytes, copied_bytes; /* These are sums over all files. */
-    uint64_t damaged;             /* This counts the runs that were found corrupt. */
-    uint32_t stamp;               /* New files with copies get this (format.h). */
+    /* Runs that cover this segment or a later one are void. UINT64_MAX: none is. */
+    uint64_t void_from;
+    uint64_t bytes, copied_bytes; /* the sums of the files' sizes, and of their `copied_bytes` */
+    uint64_t damaged;             /* the number of runs that were found corrupt */
+    uint32_t stamp;               /* the stamp for new files with copies (format.h) */
     bool is_rewritten;            /* An erasure is writing, so a read may meet half a slot. */
-    struct run_search search;     /* runs_find_stream uses this one. */
+    struct run_search search;     /* scratch space of runs_find_stream */
 };
 
 void runs_init(struct runs *runs, struct segments *segments);
 void runs_release(struct runs *runs);
-/* Takes the widest chain of files that fit the log, and that have copies or not as wanted. Call it
- * after segments_open. Returns true if other files of runs are left over. */
+/* Loads the widest chain of runs whose files match the log and `has_copies`, or none unless
+ * `are_wanted`. Call it after segments_open. Returns true if other files are left for
+ * runs_sweep. */
 bool runs_open(struct runs *runs, bool are_wanted, bool has_copies);
-/* Voids the runs that may have content which their segments have lost. runs_open does so, unless
- * there are unchecked segments: then this is due once the catalog knows their editions. */
+/* Voids the runs that may have content which their segments have lost (see the families in
+ * format.h). runs_open does so if the catalog knows all segments' editions. Otherwise call this
+ * once it does. */
 void runs_check_families(struct runs *runs);
 /* Removes all files of runs that aren't in the list, durably. It runs in a job. */
 enum err runs_sweep(const struct runs *runs, struct disk *disk) MUST_CHECK;
@@ -120,7 +123,7 @@ static inline uint64_t runs_uncovered(const struct runs *runs)
     return runs->segments->list[runs->segments->count - 1].number - runs_end(runs);
 }
 
-/* Returns the first segment behind all unfinished merges, or 0 if there is none. */
+/* Returns the first segment after all unfinished merges, or 0 if there is none. */
 static inline uint64_t runs_merged_end(const struct runs *runs)
 {
     return runs->output_count > 0 ? runs->outputs[runs->output_count - 1].to : 0;
@@ -144,7 +147,7 @@ static inline uint32_t runs_any_count(const struct runs *runs)
     return runs->count + runs->output_count;
 }
 
-/* Returns the i-th of those. The outputs come last. */
+/* Returns a complete run or an output, for `i` below runs_any_count. The outputs come last. */
 static inline const struct run *runs_any(const struct runs *runs, uint32_t i)
 {
     return i < runs->count ? &runs->list[i] : &runs->outputs[i - runs->count];
@@ -178,8 +181,9 @@ enum err runs_unpack(struct runs *runs, struct run_search *search,
                      const struct run_hit *hit) MUST_CHECK;
 void run_search_release(struct run_search *search);
 
-/* Finds where a stream ends, as segments_find_stream does for the newest part. *ret_i is
- * RUNS_NO_PART if a run has answered, which stands for a part without events. */
+/* Finds where a stream ends, like segments_find_stream over the whole log, but asks the runs for
+ * the segments that they cover. If a run has answered, *ret_i is RUNS_NO_PART, and *ret_stream has
+ * no events and begins at the stream's next version. */
 #define RUNS_NO_PART UINT32_MAX
 enum err runs_find_stream(struct runs *runs, uint32_t partition, struct span stream,
                           uint32_t *ret_i, struct index_stream *ret_stream, bool *holed) MUST_CHECK;
@@ -189,14 +193,17 @@ static inline struct index_stream runs_stream_of(const struct slice *slice)
         .partition_key = slice->partition_key, .first_version = slice->next, .first = slice->first};
 }
 
-/* Counts a stale (void) address of this run. The run is rebuilt once such reads have cost as much
- * as that would. */
+/* Counts a read that has met a stale address in this run. The run is rebuilt once such reads have
+ * cost as much as a rebuild. */
 void runs_on_void_address(struct runs *runs, struct run *run);
-/* Has the run with this segment rebuilt, and all runs behind it. */
+/* Voids the run that covers this segment, and all later runs. */
 void runs_on_outdated(struct runs *runs, uint64_t segment);
 void run_log_outdated(const struct runs *runs, uint64_t from, uint64_t to);
+/* Logs that the run is corrupt, and voids it and all later runs. Does nothing while an erasure is
+ * writing, because the read may just have met a half-written slot. */
 void runs_on_damage(struct runs *runs, const struct run *run, enum err err);
-/* Lookups use no run from now on, until those that reach beyond this segment are dropped. */
+/* Voids the runs that cover this segment or a later one. Lookups use no run at all until
+ * runs_drop_void. */
 static inline void runs_void(struct runs *runs, uint64_t segment)
 {
     runs->void_from = min_u64(runs->void_from, segment);
@@ -205,7 +212,7 @@ static inline void runs_void(struct runs *runs, uint64_t segment)
 /* --- changes of the list, which leave the dropped files on the disk --- */
 
 void runs_drop_void(struct runs *runs);
-/* Adds an output without files, behind all others. */
+/* Adds an output without files, after all others. */
 void runs_begin_merge(struct runs *runs, uint64_t from, uint64_t to);
 /* Forgets the newest output if it has no file. */
 void runs_drop_empty_output(struct runs *runs);

@@ -18,9 +18,9 @@ struct slice {
     struct uuid partition_key;
     uint64_t first;       /* The versions below it are trimmed, as of the run's end. */
     uint64_t begin, next; /* The run's segments have the versions begin..next - 1. */
-    uint32_t count;       /* This many of the newest ones have items. */
-    uint32_t items_len;
-    struct span stored; /* These are the items, compressed if shorter than items_len. */
+    uint32_t count;       /* The newest `count` versions have items. */
+    uint32_t items_len;   /* the items' uncompressed size */
+    struct span stored;   /* the items, compressed if shorter than items_len */
 };
 
 /* Returns the length of the item that these bytes begin with. */

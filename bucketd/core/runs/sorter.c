@@ -27,8 +27,8 @@ struct sorted_stream {
 
 struct sorted_event {
     uint32_t offset;
-    uint32_t len; /* Its copy has this length, or 0 if it has none, */
-    size_t at;    /* and lies at this offset in the records. */
+    uint32_t len; /* the length of the event's copy, or 0 without one */
+    size_t at;    /* the copy's offset in sorter->records */
 };
 
 static enum err fill(struct sorter *sorter, struct disk *disk);

@@ -15,22 +15,22 @@
 /* The caller sets the first group of members, and zeroes the rest. */
 struct sorter {
     struct format_salt salt; /* The salt names the segment. */
-    uint64_t hash_from;
+    uint64_t hash_from;      /* Streams with lower hashes are skipped. */
     uint64_t memory_bytes;
     bool copies; /* If this is false, all items are addresses. */
     const atomic_bool *is_cancelled;
 
-    uint64_t hash;       /* The last slice has this hash. */
-    uint64_t read_bytes; /* This counts the bytes of the items that were handed out. */
-    bool met_damage;     /* An event can't be read, so it has only its address. */
+    uint64_t hash;       /* the hash of the last slice returned */
+    uint64_t read_bytes; /* the size of all items returned, plus an overhead for each slice */
+    bool met_damage;     /* Some event couldn't be read, and got an address instead of a copy. */
 
-    uint32_t edition;
-    uint32_t index_at; /* The next stream of the index lies here. */
+    uint32_t edition;  /* the version of the segment's file, for struct run_address */
+    uint32_t index_at; /* the cursor in the index of streams, for the next batch */
     bool has_listed_all;
-    /* These hold the current batch. */
+    /* The current batch of streams. */
     struct buf streams, names, events, records;
     size_t streams_done;
-    struct buf items; /* The last slice has these items. */
+    struct buf items; /* the items of the last slice returned */
 };
 
 /* The slice is unpacked, and lives until the next call. Returns ERR_NOTFOUND at the segment's end,

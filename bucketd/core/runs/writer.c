@@ -51,7 +51,7 @@ enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct slice s
     const size_t slots = slot_count_of(writer);
     if (slots == 0 || BUF_ITEMS(struct run_entry, &writer->entries)[slots - 1].hash != hash)
         begin_slot(writer, hash);
-    /* In a crowded slot, further streams get their state but no items. */
+    /* Once colliding streams have filled SLICE_BYTES_MAX of a slot, further ones get no items. */
     const bool is_crowded = writer->out.len - writer->slot_at > SLICE_BYTES_MAX;
     slice_keep(&slice, min_u64(SLICE_ITEMS_MAX, slice.next - slice.first),
                is_crowded ? 0 : SLICE_BYTES_MAX);

@@ -9,30 +9,33 @@
 
 /* A zeroed writer may be released. */
 struct run_writer {
-    struct run_header header; /* The caller sets id, hash_from, chain and has_copies first. */
+    /* The caller sets id, hash_from, chain, has_copies, stamp and families before
+     * run_writer_open. */
+    struct run_header header;
     struct disk *disk;
     struct file *handle;
-    uint32_t base;
+    uint32_t base;      /* the salt of the file's CRCs */
     uint64_t written;   /* `out` belongs at this offset in the file. */
-    struct buf out;     /* It has whole slots, and the one that is being made, */
-    size_t slot_at;     /* which begins at this offset. */
-    struct buf entries; /* struct run_entry */
+    struct buf out;     /* unwritten bytes: complete slots, and then the open one */
+    size_t slot_at;     /* the open slot's offset in `out` */
+    struct buf entries; /* struct run_entry for each slot, for the directory */
 };
 
 enum err run_writer_open(struct run_writer *writer, struct disk *disk) MUST_CHECK;
-/* A file that isn't finished stays, for whoever removes leftovers. */
+/* An unfinished file stays on the disk, until runs_sweep removes it. */
 void run_writer_release(struct run_writer *writer);
 
 /* Adds an unpacked slice. Hashes must not descend. `known` is as for slice_compress. Returns
  * ERR_FULL if too many streams have this hash. */
 enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct slice slice,
                         struct span known, bool compresses) MUST_CHECK;
-/* Adds the only slice of a hash as another file stores it, which has applied the limits. */
+/* Adds a slice of another run's file as it is stored, without unpacking it. It must be the only
+ * slice of its hash. */
 void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct slice *slice);
 /* Tells whether the file should end here, to stay within about file_bytes. Call it between two
  * hashes. */
 bool run_writer_is_full(const struct run_writer *writer, uint64_t file_bytes);
-/* Hands what was added to the disk. Call it between two hashes. */
+/* Writes the buffered slots, without a sync. Call it between two hashes. */
 enum err run_writer_flush(struct run_writer *writer) MUST_CHECK;
 /* Completes the file, which covers the hashes below hash_end. */
 enum err run_writer_finish(struct run_writer *writer, uint64_t hash_end,

@@ -127,7 +127,7 @@ void fetch_expect(struct scans *scans, struct fetcher *fetcher)
                       cursor->positions, cursor->count);
 }
 
-/* After a miss, requests the source's next events too, so that one round trip to the disk brings
+/* Prefetches the source's next events after a cache miss, so that one round trip to the disk brings
  * them all. */
 void fetch_ahead(struct scans *scans, struct fetcher *fetcher)
 {

@@ -102,7 +102,8 @@ static enum err find(struct match *match, uint64_t *ret_sequence)
         return err == ERR_OK ? ERR_NOTFOUND : err;
     if (match->cost >= match->cost_max)
         return ERR_FAR;
-    /* Without a floor, or if a rebuilt index has voided it, the segments' checkpoints give one. */
+    /* The segments' checkpoints give the lower bound if step 2 has found none, or if a rebuilt
+     * index has invalidated it. */
     if (match->first == 0 || match->scans->segments->moves != moves) {
         match->floor = (struct log_place){0};
         if (request->after >= POSITION_OLD_END)

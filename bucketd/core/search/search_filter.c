@@ -177,7 +177,8 @@ bool search_filter_may_want(const struct search_filter *filter, const struct ind
            name->count.first_ms <= filter->until_ms;
 }
 
-/* Without any condition, a segment's index of names has the counts, and no event is read. */
+/* An unfiltered count by event type reads no event, because each segment's index of types has the
+ * counts. */
 bool search_filter_takes_counts(const struct search_filter *filter)
 {
     return filter->what == FIND_NAMES && filter->wanted == NULL && filter->readable == NULL &&

@@ -179,7 +179,8 @@ static enum err append_run(struct split *split)
     }
     if (err == ERR_OK)
         divider->copied_idx = divider->reply.last_idx;
-    /* After an entry that doesn't fit those before it, the run stays open for good. */
+    /* A malformed or inconsistent entry leaves the run open, so that later terms fail the copy
+     * too. */
     if (is_open && err != ERR_CORRUPT && err != ERR_INVALID)
         mark_run(split->events, divider->copied_idx);
     return err;

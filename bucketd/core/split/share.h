@@ -7,9 +7,9 @@
  *                   With `marks_erasures`, a CHANGE_DIVIDED precedes each erasure, so every prefix
  *                   of the log has the marks of its erasures (proto/receipts.h)
  *   BOUND           goes to all children
- *   GROUP           a child gets the groups whose keys show one of its partitions, and their
- *                   changes but those of other partitions. Groups and consumers keep their numbers,
- *                   which acknowledgements in transactions refer to
+ *   GROUP           a child gets the groups whose keys cover one of its partitions, and their
+ *                   changes, except those of other partitions. Groups and consumers keep their
+ *                   numbers, which acknowledgements in transactions refer to
  *   PREPARE         a child gets the keys and acknowledgements of its partitions, if there are any.
  *                   One that compaction has emptied no longer names them, and goes to all
  *   SETTLED         goes to the children that got some of its prepare, with their own changes
@@ -36,13 +36,13 @@ struct share_log {
 
 /* The first three fields are set by the caller, and the rest begins as zero. */
 struct share {
-    const struct wal_config *config; /* of the child */
+    const struct wal_config *config; /* the child's configuration */
     struct share_log log;
     bool marks_erasures;
 
-    bool has_marks;       /* a CHANGE_DIVIDED was written */
-    uint64_t marked_term; /* the last term with the BOUND for the parent's lane */
-    bool has_group[GROUPS_MAX];
+    bool has_marks;             /* a CHANGE_DIVIDED was written */
+    uint64_t marked_term;       /* the last term with the BOUND for the parent's lane */
+    bool has_group[GROUPS_MAX]; /* whether the child has the consumer group with this number */
     struct buf open; /* struct uuid: the transactions of the child's prepares that aren't settled */
     struct changes changes;
     struct buf bytes, content, text;
@@ -52,5 +52,5 @@ void share_release(struct share *share);
 /* Writes the child's share of the parent's next entry, as entries of `term`. ERR_CORRUPT: the entry
  * is malformed. ERR_INVALID: it belongs in no single child. Other errors are the log's. */
 enum err share_entry(struct share *share, const struct wal_entry *entry, uint64_t term) MUST_CHECK;
-/* share_entry writes at most so many bytes for this entry. */
+/* Returns the most bytes that share_entry writes for this entry. */
 uint64_t share_bound(const struct wal_entry *entry);

@@ -1,4 +1,4 @@
-/* A bucket's parts in a split, which builds more buckets (children) from the present ones (parents)
+/* A bucket's roles in a split, which builds more buckets (children) from the present ones (parents)
  * while the store runs. A child's replicas are *staged* until the switch: they serve no clients,
  * and only one, the *divider*, may lead. Each log has a *step*, a counter that *fences* it against
  * writes while it is odd. The log of SPLIT_BUCKET decides on the plan and the steps, at the request
@@ -26,27 +26,30 @@ struct source_read {
     struct split *split;
     bool is_running;
     uint32_t link, child, children;
-    struct msg_split_entries_reply reply; /* as of the request, without what the read finds */
+    struct msg_split_entries_reply reply; /* prepared at the request; the read adds the entries */
 };
 
 enum divider_state {
-    DIVIDER_RESTS,   /* until due_ns, and then it asks */
-    DIVIDER_ASKS,    /* netd has a request for entries */
-    DIVIDER_APPENDS, /* some of the reply's entries wait for room in the log */
+    DIVIDER_RESTS,   /* waits until due_ns, and then requests entries */
+    DIVIDER_ASKS,    /* waits for netd's reply, and asks again at due_ns */
+    DIVIDER_APPENDS, /* some of the reply's entries wait until the log can take them */
 };
 
-/* The divider's state is void in any other term than `term`. */
+/* The divider's state is valid only in the Raft term `term`. */
 struct divider {
     uint64_t term;
     struct share *share;
     enum divider_state state;
     uint64_t due_ns, req_id;
-    uint64_t copied_idx;                  /* the log has its share of the parent up to this entry */
-    struct msg_split_entries_reply reply; /* the last one; `entries` is what is left of `bytes` */
+    uint64_t copied_idx; /* the parent's last entry that was copied or skipped */
+    /* The last reply; `entries` is the uncopied rest of `bytes`. */
+    struct msg_split_entries_reply reply;
     struct buf bytes;
-    uint32_t failed_reads;              /* in a row */
-    uint64_t caught_up_ns;              /* when it last had all committed entries; 0: never */
-    uint64_t closing_step, closing_idx; /* this entry completes the log up to that fence */
+    uint32_t failed_reads; /* consecutive failures to read the parent's log */
+    uint64_t caught_up_ns; /* when it last had all committed entries; 0: never */
+    /* The parent's last fence that the copy has reached, and the child's entry that completes the
+     * copy up to that fence. */
+    uint64_t closing_step, closing_idx;
 };
 
 /* The bucket sets the fields up to `staged_plan`; the others begin as zero. */
@@ -56,17 +59,17 @@ struct split {
     void *ctx;
     void (*on_damage)(void *ctx, uint64_t segment);
     void (*on_unfenced)(void *ctx); /* the leader's log takes appends again */
-    uint64_t staged_plan;           /* as in struct bucket_config */
+    uint64_t staged_plan;           /* the plan's number if this replica is staged, or else 0 */
 
     uint32_t netd_link;          /* 0: there is none */
     struct msg_split_step heard; /* the last step from netd */
     uint32_t told_step;          /* SPLIT_BUCKET: the committed step that netd knows */
-    struct source_read *sources[SPLIT_FACTOR_MAX]; /* by child; NULL: it hasn't asked */
+    struct source_read *sources[SPLIT_FACTOR_MAX]; /* one for each child; NULL until it asks */
     struct divider divider;
     const char *failure;            /* why this staged replica can't go on; NULL: it can */
     struct msg_split_progress told; /* the progress that netd knows */
     bool has_told;
-    uint64_t copied_segments; /* the log's segments when the copy was complete; 0: it isn't yet */
+    uint64_t copied_segments; /* the number of segments when the copy was complete; 0 until then */
     bool has_merged;          /* merges have since covered the sealed ones among them */
 };
 
@@ -93,14 +96,15 @@ void source_release(struct split *split);
 void divider_on_reply(struct split *split, const struct msg *msg);
 /* Returns when it wants to be called next. */
 uint64_t divider_turn(struct split *split, uint64_t now_ns);
-/* The step of the last fence up to which all of the parent is committed here; 0: there is none. */
+/* Returns the step of the last fence that the copy has reached, if the child has committed
+ * everything up to it, or else 0. */
 uint64_t divider_closed_step(const struct split *split);
 void divider_release(struct divider *divider);
 
 /* --- stage.c --- */
 struct stage_merges {
     uint64_t covered; /* no segment below this one waits for a merge; UINT64_MAX: none is due */
-    bool are_behind;  /* as in merges/pace.h */
+    bool are_behind;  /* Merges have a large and lasting backlog (merges/pace.h). */
 };
 /* Ends a staged replica's turn. Returns when it wants to be called next. */
 uint64_t stage_turn(struct split *split, uint64_t now_ns, struct stage_merges merges);

@@ -10,8 +10,8 @@
  *
  * Invariants, of which age_table_check_invariants asserts the first:
  * - The points of the marks rise, and their times don't fall.
- * - A mark takes over the events of earlier ones only where none of them loses more than a 32nd of
- *   its age, or 50 ms. The number of marks therefore grows with the logarithm of the oldest age. */
+ * - *Thinning* merges marks into later ones, but only where no event loses more than a 32nd of its
+ *   age, or 50 ms. The number of marks therefore grows with the logarithm of the oldest age. */
 #pragma once
 
 #include "common/buf.h"
@@ -22,13 +22,13 @@
 
 struct age_mark {
     uint64_t point, time_ms;
-    uint64_t first_ms; /* This was the time of the earliest mark whose events it has taken over. */
+    uint64_t first_ms; /* the time of the earliest mark that thinning has merged into this one */
 };
 
 /* A zeroed table is empty. */
 struct age_table {
     struct buf marks; /* The items are struct age_mark. */
-    size_t thinned;   /* This many marks were left by the last thinning. */
+    size_t thinned;   /* the number of marks after the last thinning */
 };
 
 void age_table_release(struct age_table *table);
@@ -42,7 +42,7 @@ bool age_table_merge(struct age_table *table, uint64_t point, uint64_t time_ms);
 void age_table_copy(const struct age_table *table, uint64_t now_ms, uint64_t grain_ms,
                     struct buf *out);
 
-/* Returns the first mark that covers this point, or NULL if the point isn't committed. */
+/* Returns the first mark that covers this point, or NULL if the point is above age_table_end. */
 const struct age_mark *age_table_find(const struct age_table *table, uint64_t point);
 /* Returns the highest point that was committed by this time, or 0. */
 uint64_t age_table_point_at(const struct age_table *table, uint64_t time_ms);

@@ -4,14 +4,15 @@
  * table is a write-back cache, and the log is its store:
  *
  * 1. A setting is *idle* while its stream is empty. It then has no timer, and doesn't count towards
- *    the limit.
- * 2. Beyond a few thousand of these, the leader *evicts* them. It logs a trim that repeats the
+ *    the limit on a bucket's timers.
+ * 2. Beyond a few thousand idle settings, the leader *evicts* them. It logs a trim that repeats the
  *    setting, under an event id that follows from the stream and its next version. Every replica
  *    then drops the setting, and the index of ids finds it again (events/evicted.h).
  * 3. When an empty stream without a setting gets an event, every replica adds an *unloaded* setting
  *    with that event's version. It looks the id up in the background, and fills or drops the entry.
- * 4. A setting may change while its stream stays empty. It is then evicted again under the id of
- * the next *generation*, and the last one counts. A removal stays as a *tombstone* until then.
+ * 4. A setting may change while its stream stays empty. It is then evicted again under the id
+ *    of the next *generation*, and the last one counts. A removal stays as a *tombstone* until
+ *    then.
  *
  * The invariant is that a stream's setting is the one in the table; or else, if the stream is
  * empty, that of its last eviction from `evicted_from` on; or else none. Version 0.4.0 takes an
@@ -30,16 +31,16 @@
 
 struct timer_table;
 
-/* A consumer group that needs a stream's first event, which it knows by this number. */
+/* A consumer group that blocks a trim, because it still needs the stream's first event. */
 struct blocker {
-    uint32_t group, token;
-    uint64_t number;
+    uint32_t group, token; /* the group's number, and the token of its creation */
+    uint64_t number;       /* the event's version, or its sequence for a group on a virtual key */
 };
 
-/* This is what the leader waits for before it trims a stream by age (write/max_age.c). */
+/* The condition that the leader waits for before it trims a stream by age (write/max_age.c). */
 enum age_wait {
-    AGE_WAITS_FOR_TIMER, /* Without a timer, it waits for the stream's next event. */
-    AGE_WAITS_FOR_WRITE, /* Events have expired, and go with another write or at the timer. */
+    AGE_WAITS_FOR_TIMER, /* The timer must fire or, if none is set, the stream must get an event. */
+    AGE_WAITS_FOR_WRITE, /* Expired events are trimmed along with another write, or at the timer. */
     AGE_WAITS_FOR_GROUP, /* The first event has expired, but a group needs it. */
 };
 
@@ -50,7 +51,9 @@ struct retention_timer {
 
     /* The remaining fields are the leader's. */
     enum age_wait wait;
-    uint64_t rest_until_ms; /* No record trims the stream before then. 0: none has so far. */
+    /* The leader writes no trim just for this stream before this time. 0: it has written none
+     * yet. */
+    uint64_t rest_until_ms;
     union {
         struct {
             struct hash_entry by_partition;
@@ -64,14 +67,14 @@ struct retention_timer {
     uint8_t stream[];
 };
 
-/* All that the table has for settings, beside their set. Zeroed, it is empty. */
+/* The table's state for retention settings, beside their timer_set. A zeroed one is empty. */
 struct retention_state {
-    uint64_t evicted_from; /* This is the position of the first eviction, or 0 without one. */
-    uint64_t inactive;     /* This many settings are idle, unloaded or tombstones. */
-    struct timers loads;   /* These are the timers of unloaded settings, in monotonic time. */
-    struct hash_index expired;
-    LIST_HEAD(, retention_timer) blocked;
-    struct retention_timer *next_blocked; /* A sweep of that list goes on here. */
+    uint64_t evicted_from;     /* the position of the first eviction, or 0 without one */
+    uint64_t inactive;         /* the number of settings that are idle, unloaded or tombstones */
+    struct timers loads;       /* when to look up each unloaded setting, in monotonic time */
+    struct hash_index expired; /* the settings with AGE_WAITS_FOR_WRITE, by partition */
+    LIST_HEAD(, retention_timer) blocked; /* the settings with AGE_WAITS_FOR_GROUP */
+    struct retention_timer *next_blocked; /* the cursor of the leader's sweep over `blocked` */
 
     /* The last lookup of an eviction is cached, because an append repeats it for each event. */
     struct eviction_cache {
@@ -103,7 +106,8 @@ struct stored_retention retention_stored_of(const struct event_view *event,
 /* --- evictions --- */
 struct uuid retention_eviction_id(uint32_t partition, struct span stream, uint64_t next,
                                   uint32_t generation);
-/* Returns true, and the setting, if the event evicts that of a stream with this next version. */
+/* Tells whether the event is an eviction. If so, *ret_change is the setting, and *ret_next its
+ * stream's next version. */
 bool retention_is_eviction(const struct event_view *event, struct retention_change *ret_change,
                            uint64_t *ret_next);
 /* Returns the cached result of this lookup, or NULL. */
@@ -112,14 +116,15 @@ const struct stored_retention *retention_cache_find(const struct timer_table *ta
                                                     uint64_t next);
 void retention_cache_put(struct timer_table *table, uint32_t partition, struct span stream,
                          uint64_t next, const struct stored_retention *found);
-/* Fills an unloaded setting with what was evicted, or frees it if that isn't set. */
+/* Fills an unloaded setting with the lookup's result. Frees `retention` if `found` has no limit. */
 void retention_on_loaded(struct timer_table *table, struct retention_timer *retention,
                          const struct stored_retention *found);
 
-/* --- the leader's findings; each ends the wait before it --- */
-/* The flag follows the log, but a truncation or an older snapshot may leave it wrong. */
+/* --- the leader's state; each retention_wait function replaces the previous wait --- */
+/* Sets or clears RETENTION_IDLE. The flag follows the log, but a truncation or an older snapshot
+ * may leave it wrong, and the leader then corrects it. */
 void retention_set_idle(struct timer_table *table, struct retention_timer *retention, bool is_idle);
-/* A time of UINT64_MAX cancels the timer. */
+/* Times are on the clock of ages.h. UINT64_MAX cancels the timer. */
 void retention_wait_until(struct timer_table *table, struct retention_timer *retention,
                           uint64_t time_ms);
 void retention_wait_for_write(struct timer_table *table, struct retention_timer *retention,

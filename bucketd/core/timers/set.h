@@ -9,9 +9,11 @@
 #include "common/timers.h"
 
 struct stream_timer {
-    struct timer timer;      /* The leader looks at the stream then, in nanoseconds since 1970. */
+    /* When the leader next looks at the stream, in nanoseconds: since 1970 for a schedule, and on
+     * the monotonic clock of ages.h for a loaded retention setting. */
+    struct timer timer;
     struct hash_entry entry; /* The key is the low half of the stream's hash. */
-    uint64_t check;          /* This is the high half. */
+    uint64_t check;          /* the high half of that hash */
 };
 
 struct timer_set {

@@ -13,7 +13,7 @@
  *
  * Invariants, of which timer_table_check_invariants asserts those that need no log:
  * - With an empty backlog, a schedule is in the table exactly while its event is the last one of
- *   its stream and isn't deleted. The leader's copy therefore ends it, and none fires twice.
+ *   its stream and isn't deleted. So the event that fires it also ends it, and none fires twice.
  * - Every schedule is in the heap of its set. A setting is there only while the leader has to look
  *   at its stream.
  * - The undo logs and the backlog are in the order of the log.
@@ -27,7 +27,7 @@
 struct schedule_timer {
     struct stream_timer base;
     uint64_t due_ms;
-    uint64_t sequence : 48; /* The scheduled event has this sequence. */
+    uint64_t sequence : 48; /* the scheduled event's sequence in its partition */
     uint64_t partition : 16;
 };
 
@@ -36,7 +36,7 @@ struct deferred_change {
     struct stored_schedule schedule; /* A `due_ms` of UINT64_MAX ends the schedule. */
 };
 
-/* A table is empty if all but its first three fields are zero. */
+/* A table is empty if all but its first two fields are zero. */
 struct timer_table {
     uint64_t seed; /* The hashes of streams start from timer_table_seed. */
     /* Once the table has this many schedules, further changes go into the backlog. 0 turns that
@@ -45,7 +45,7 @@ struct timer_table {
     struct timer_set schedules, retentions;
     struct retention_state settings;
     struct buf backlog; /* The items are struct deferred_change. */
-    size_t applied;     /* This many of them have been applied. */
+    size_t applied;     /* the number of the backlog's items that were applied */
     uint64_t commit_idx;
 };
 
@@ -68,7 +68,7 @@ void timer_table_on_append(struct timer_table *table, uint64_t idx, uint32_t par
 void timer_table_on_cut(struct timer_table *table, uint64_t from_idx);
 void timer_table_on_commit(struct timer_table *table, uint64_t idx);
 /* Discards what the leader has found out about the settings, and makes them due. A deposed leader
- * must do so, because its findings may rest on entries that will be cut. */
+ * must do so, because its findings may rest on entries that will be truncated. */
 void timer_table_rearm(struct timer_table *table);
 /* Sets the schedules that the leader has postponed back to their own times. */
 void timer_table_reset_schedules(struct timer_table *table);
@@ -90,7 +90,8 @@ static inline bool timer_table_awaits_commit(const struct timer_table *table)
 
 /* Appends the table in the layout of log/format.h. An empty table has no bytes. */
 void timer_table_save(struct timer_table *table, struct buf *out);
-/* Returns about how many bytes that appends: names aren't counted, and all of a backlog is. */
+/* Estimates how many bytes timer_table_save appends. It leaves out stream names, and counts each
+ * change in the backlog as a schedule. */
 static inline uint64_t timer_table_saved_bytes(const struct timer_table *table)
 {
     return ((table->schedules.by_stream.count + timer_table_backlog(table)) *
@@ -101,14 +102,15 @@ static inline uint64_t timer_table_saved_bytes(const struct timer_table *table)
  * then holds only a part of them. */
 bool timer_table_load(struct timer_table *table, struct span bytes) MUST_CHECK;
 
-/* While there is a backlog, the count is an upper bound. */
+/* Counts schedules and settings. While there is a backlog, the count is an upper bound. */
 static inline uint64_t timer_table_count(const struct timer_table *table)
 {
     return table->schedules.by_stream.count + table->retentions.by_stream.count +
            timer_table_backlog(table);
 }
 
-/* Counts what the limit applies to, which leaves out the settings of empty streams. */
+/* Counts the timers that the bucket's limit applies to: all but the settings that are idle,
+ * unloaded or tombstones. */
 static inline uint64_t timer_table_count_active(const struct timer_table *table)
 {
     return timer_table_count(table) - table->settings.inactive;
@@ -120,7 +122,8 @@ uint64_t timer_table_count_due(const struct timer_table *table, uint64_t time_ms
 /* The lookups return NULL if there is no such timer. */
 struct schedule_timer *timer_table_schedule(const struct timer_table *table, uint32_t partition,
                                             struct span stream);
-/* The entry may be unloaded or a tombstone, and a missing one evicted: see events/evicted.h. */
+/* The result may be unloaded or a tombstone, and NULL may mean that the setting was evicted. See
+ * events/evicted.h. */
 struct retention_timer *timer_table_retention(const struct timer_table *table, uint32_t partition,
                                               const struct uuid *key, struct span stream);
 /* Returns the schedule that the leader looks at next. */
@@ -129,5 +132,6 @@ static inline struct schedule_timer *timer_table_next_schedule(const struct time
     return (struct schedule_timer *)timers_first(&table->schedules.by_time);
 }
 
-/* Appends a waiting_schedule for each of the earliest ones, SCHEDULES_LISTED_MAX at most. */
+/* Appends a waiting_schedule record for each of the `count` earliest schedules, but at most
+ * SCHEDULES_LISTED_MAX. It applies the whole backlog first. */
 void timer_table_list_schedules(struct timer_table *table, uint64_t count, struct buf *out);
