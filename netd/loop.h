@@ -1,5 +1,6 @@
-/* Runs netd's core (netd.h) in a real process: its turns and ticks in a libuv loop, the link to the
- * supervisor, and the heap. */
+/* Runs netd's core (netd.h) in a libuv loop. It calls netd_tick from a timer, and netd_end_turn
+ * after each loop iteration. It also flushes the link to the supervisor, and returns free heap
+ * memory to the system. */
 #pragma once
 
 #include "netd/clients/sockets.h"
@@ -9,15 +10,16 @@
 #include "proto/turns.h"
 
 struct netd_loop {
-    struct netd netd; /* first: the supervisor's callbacks get either */
+    /* must be first: the supervisor's callbacks cast one pointer to either type */
+    struct netd netd;
     struct netd_env_posix env;
     struct sockets sockets;
     struct child *child; /* set once the supervisor's link is open */
     struct turns turns;
     uv_timer_t tick;
-    uv_idle_t awake; /* while the router gathers appends */
-    uint64_t trim_at_ms;
-    uint64_t spare_min; /* memory that isn't in use and can't be given back */
+    uv_idle_t awake;     /* keeps the loop from sleeping while the router gathers appends */
+    uint64_t trim_at_ms; /* when the heap is next checked */
+    uint64_t spare_min;  /* the unused resident bytes that malloc_trim couldn't return */
 };
 
 /* Returns the errors of netd_init. */

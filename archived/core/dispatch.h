@@ -1,5 +1,13 @@
-/* The mailboxes between the rounds and the buckets' shippers, and the order in which workers take
- * the buckets. Pure: where there are threads, the caller holds one lock around each call. */
+/* Schedules archived's worker threads over the buckets that the node leads. Each bucket has a
+ * shipper (shipper.h), which plans its archiving in steps, and a mailbox for *news*: what the main
+ * thread's last poll of the node (rounds.h) has found about the bucket.
+ *
+ * Workers take the buckets round-robin, for one step each. *Urgent* work uploads new or lost
+ * entries, and *upkeep* is the rest, such as merges. Each class has its own share of the workers,
+ * and upkeep leaves one slot of each bucket free, so upkeep that hangs never stops new entries. A
+ * shipper changes its term only while none of its steps runs.
+ *
+ * The module is pure. Where there are threads, the caller holds one lock around each call. */
 #pragma once
 
 #include "archived/core/shipper.h"
@@ -10,6 +18,7 @@
 
 enum slot_use { SLOT_FREE, SLOT_URGENT, SLOT_UPKEEP };
 
+/* A slot holds one running step of a bucket. */
 struct step_slot {
     enum slot_use use;
     int64_t taken_ms;

@@ -1,4 +1,8 @@
-/* The objects of one bucket, in the order of their entries, and what is known of each. Pure. */
+/* The in-memory list of one bucket's archived objects, for the planner and for restores. Pure.
+ *
+ * An object has the log entries in (after, last], and objects may overlap. They are sorted by
+ * `after`, then by `last`, then by rank, so binary searches find those that have an entry. name.h
+ * explains ranks, cuts and markers. A *foreign* object belongs to another log. */
 #pragma once
 
 #include "archived/core/name.h"
@@ -21,13 +25,13 @@ enum damage {
 
 struct listed {
     struct object_name name;
-    int64_t stored_ms; /* converted to the caller's clock, so it may be negative */
+    int64_t stored_ms; /* upload time on the caller's clock; may be negative */
     uint64_t bytes;    /* the size in the storage */
     enum owner owner;
     enum content content;
     enum damage damage;
     bool is_cold;        /* The storage class doesn't allow reading at once. */
-    bool awaits_scrub;   /* The current pass hasn't read the object yet. */
+    bool awaits_scrub;   /* The scrub's current pass hasn't read the object yet. */
     uint64_t local_size; /* the size of the same entries in the log, if the content differs */
     uint64_t clean_idx;  /* like name.erased_idx, but proven later */
     uint64_t usable_idx; /* A restore takes the object's entries up to this one. */
@@ -58,8 +62,8 @@ static inline struct listed *listing_at(const struct listing *listing, size_t i)
     return &BUF_ITEMS(struct listed, &listing->objects)[i];
 }
 
-/* Returns the entry up to which no erasure concerns the object. An entry erases only what stands
- * before it. */
+/* Returns the entry up to which the object is *clean*: it has no content that the entries up to
+ * there erase. That is at least `after`, because an entry erases only earlier ones. */
 static inline uint64_t listed_clean_idx(const struct listed *object)
 {
     const struct object_name *name = &object->name;

@@ -1,5 +1,6 @@
-/* The names in the folders of the archive (docs/internals/archive-format.md). They are all that
- * the planner knows of the archive. Pure. */
+/* Prints and parses the names of archived objects (docs/internals/archive-format.md). A name has
+ * all the metadata that the planner needs, so it can plan from a listing without a download. The
+ * parsers return false for any text that the printers couldn't have written. Pure. */
 #pragma once
 
 #include "common/bytes.h"
@@ -9,25 +10,29 @@
 /* An object has the committed entries in (after, last], perhaps none. It never changes. */
 struct object_name {
     uint64_t after, last;
-    uint64_t after_chain, last_chain; /* behind these two entries; with a key, MACs of them */
-    uint64_t number;                  /* above all that its writer knew of */
-    uint64_t level;                   /* how often its entries have been merged */
-    uint64_t position;   /* the log up to `last` is the bucket's part of this cut; 0: of none */
-    uint64_t erased_idx; /* it has nothing that the entries up to this one erase */
-    uint64_t size;       /* of the plain entries */
-    uint64_t key_id;     /* 0: it isn't encrypted */
-    uint64_t hash[2];    /* of the plain entries */
+    /* the log's hash chain at these two entries, or its MACs if there is a key */
+    uint64_t after_chain, last_chain;
+    uint64_t number; /* higher than any that its writer knew of; decides the rank */
+    uint64_t level;  /* how often its entries have been merged */
+    /* The *cut* at which the object ends, or 0. A cut is a position in the global order where a
+     * restore can end, and the log up to `last` is this bucket's part of it. */
+    uint64_t position;
+    uint64_t erased_idx; /* The object has no content that the entries up to this one erase. */
+    uint64_t size;       /* the bytes of the uncompressed entries */
+    uint64_t key_id;     /* 0 if the object isn't encrypted */
+    uint64_t hash[2];    /* the hash of the entries, or its MAC if there is a key */
 };
 
-/* A listing showed no object with content that the entries up to erased_idx erase. */
+/* A marker records that a listing showed no object with content that the entries up to erased_idx
+ * erase. */
 struct marker_name {
     uint64_t erased_idx;
-    uint64_t listed_ms; /* that listing began so long before the marker was written */
+    uint64_t listed_ms; /* the time from the start of that listing until the marker was written */
 };
 
-/* An object in the folder of a generation's members. */
+/* The name of an object with the cluster's membership list (archived/storage/members.h). */
 struct members_name {
-    uint64_t number; /* above all that its writer has listed; it comes first in the rank */
+    uint64_t number; /* higher than any that its writer has listed; decides the rank */
     uint64_t key_id;
     uint64_t random; /* keeps the objects of two writers apart */
 };
@@ -52,7 +57,8 @@ static inline bool object_outranks(const struct object_name *one, const struct o
                                         : memcmp(one, other, sizeof *one) > 0;
 }
 
-/* Another total order, whose highest object survives in the same way. */
+/* Orders objects by their cuts. This order is total too, so the object with the latest cut survives
+ * in the same way. */
 static inline bool object_has_later_cut(const struct object_name *one,
                                         const struct object_name *other)
 {

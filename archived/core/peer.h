@@ -1,6 +1,8 @@
-/* Reads an object of another node back. Each leader's own scrub passes even if the nodes have
- * different keys or storages, but then no restore gets all buckets. Pure: where there are threads,
- * the caller holds one lock around each call. */
+/* Checks that all nodes archive to the same storage, with the same key. Otherwise each leader can
+ * read its own objects back, but no restore gets all buckets. The module decides when to download a
+ * recent object of another node, and judges the result.
+ *
+ * It is pure. Where there are threads, the caller holds one lock around each call. */
 #pragma once
 
 #include "archived/core/shipper.h"
@@ -32,6 +34,8 @@ struct peer_result {
     const struct listing *listing;
 };
 
+/* Takes the sample from the supervisor's reply. Forgets earlier findings if the peer has changed,
+ * or if there is no sample. */
 void peer_on_reply(struct peer_check *check, const struct msg_archive_reply *reply);
 /* Returns when check->sample is to be read next, or INT64_MAX while there is none. */
 int64_t peer_due_ms(const struct peer_check *check);

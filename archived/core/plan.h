@@ -1,9 +1,15 @@
-/* The planner makes one bucket's objects agree with the log of the bucket's leader. Pure: facts and
- * results go in, and steps come out. docs/internals/archive-format.md gives the reasons for the
- * rules.
+/* The planner makes one bucket's archived objects agree with the log of the bucket's leader. It
+ * uploads new entries (*shipping*), and lost ones again; both are *urgent*. The rest is *upkeep*:
+ * it merges and deletes objects, reads them back (the *scrub*), and proves that erased content has
+ * left the archive. docs/internals/archive-format.md gives the reasons for the rules.
+ *
+ * The planner is pure. The caller takes a step from plan_next, carries it out, and reports through
+ * plan_on_*. Nothing is written or deleted until each listed object is *judged*: its hash chain
+ * shows whether it belongs to this log.
  *
  * The planner needs no lease. Former leaders may run their own plans meanwhile, with outdated
- * listings, and their requests may arrive late. All times are milliseconds of one monotonic
+ * listings, and their requests may arrive late. That is safe because an object is deleted only once
+ * objects of higher rank (name.h) have all its entries. All times are milliseconds of one monotonic
  * clock. */
 #pragma once
 
@@ -16,7 +22,7 @@
 
 /* The budget for reading the archive back. */
 struct scrub_config {
-    /* the interval of uploads, so that reads cost a fixed share of their price */
+    /* Reads are paced by this upload interval, so they cost a fixed share of what uploads do. */
     uint64_t interval_ms;
     uint64_t pass_ms;     /* the least time between the beginnings of two passes */
     uint64_t bytes_per_s; /* the budget of all buckets together; 0 turns reading off */
@@ -29,6 +35,8 @@ struct plan_config {
     uint64_t list_ms;      /* the time between routine listings */
     uint64_t in_flight_ms_max; /* how long a request without a reply may still take effect */
     uint64_t interval_ms;      /* the unit of the pauses after failures */
+    /* archive.undo_ms, how long content stays after compaction has removed it from the log, and
+     * archive.storage_keeps_ms, how long the storage keeps deleted objects */
     uint64_t undo_ms, keeps_ms;
     uint64_t key_id;
     struct span old_key_ids; /* uint64_t: objects with these keys are encrypted again */
@@ -43,8 +51,10 @@ struct log_facts {
     uint64_t rewritten_idx; /* No later entry is in a segment that was rewritten. */
 };
 
-/* A consistent cut, as supervisor/backup/align.h takes it. The bucket's part ends at first_idx, or
- * with its last transaction at or below the position, whichever is later. */
+/* A consistent cut (supervisor/backup/align.h) is a position in the global order where a restore
+ * can end. The two indexes are the bucket's commit index before and after that position was read.
+ * The bucket's part ends at first_idx, or with its last transaction at or below the position,
+ * whichever is later. */
 struct cut {
     uint64_t first_idx, second_idx;
     uint64_t position; /* 0 if there is none; the cut then ends at first_idx */
@@ -55,12 +65,12 @@ struct cut {
 enum step_kind {
     STEP_WAIT,    /* wait until `until_ms`, or for news */
     STEP_LIST,    /* list the bucket's folder; plan_on_listed */
-    STEP_LOCATE,  /* read the chain behind `last`; plan_on_located */
+    STEP_LOCATE,  /* read the log's hash chain at `last`; plan_on_located */
     STEP_WRITE,   /* read the entries, as many as fit; plan_on_read; put them; plan_on_stored */
     STEP_COMPARE, /* read the entries; plan_on_compared */
     STEP_DELETE,  /* delete `object`; plan_on_deleted */
     STEP_FETCH,   /* get `object`, and check its tag; plan_on_fetched */
-    STEP_CHECK_RETENTION, /* ask what else the storage keeps; plan_on_retention_checked */
+    STEP_CHECK_RETENTION, /* look for other generations or versioning; plan_on_retention_checked */
     STEP_LIST_VERSIONS,   /* list a page after plan.versions.scan.after; plan_on_versions */
     STEP_MARK,            /* put `marker`; plan_on_marked */
     STEP_UNMARK,          /* delete `marker`; plan_on_unmarked */
@@ -74,12 +84,13 @@ enum work {
     WORK_SCRUB,
     WORK_DELETE,
     WORK_REWRITE, /* comparing, merging and replacing */
-    WORK_PROVE,   /* erasures */
-    WORK_UNMARK,
+    WORK_PROVE,   /* the proof that erased content is gone */
+    WORK_UNMARK,  /* deleting superseded markers */
     WORKS
 };
 
-/* The reason for which the scrub reads an object. */
+/* Why the scrub reads an object: as a periodic probe of recent uploads, in a pass through all
+ * objects, or to tell whether the storage refuses one object or all (enum suspicion). */
 enum scrub_reader { READER_PROBE, READER_PASS, READER_SUSPICION };
 
 struct step {
@@ -87,18 +98,18 @@ struct step {
     enum work work;
     unsigned slot;
     bool is_urgent;
-    bool is_retry; /* The step repeats a piece that was marked as failed. */
+    bool is_retry; /* The step retries a deletion or a rewrite that has failed. */
     /* The entries were rewritten since the step began. Set only in plan.running. */
     bool is_outdated;
     uint64_t erased_idx; /* the log's erased_idx when the step began */
     int64_t begun_ms, until_ms;
     uint64_t after, last; /* the entries to read */
     struct cut cut;       /* If the cut has a position, read on after `last` to the cut's end. */
-    /* The archive will have the entries up to here. An emptied prepare must be settled by then,
-     * or a restore would lack its transaction's parts. */
+    /* The archive will have the entries up to here. A prepare whose content compaction has removed
+     * must be settled by then, or a restore would lack its transaction's events. */
     uint64_t settled_by_idx;
-    bool ships; /* The step uploads new entries, and may complete a cut. */
-    uint64_t level;
+    bool ships;      /* The step uploads new entries, and may complete a cut. */
+    uint64_t level;  /* the merge level of the object to upload */
     uint64_t key_id; /* the key for the chains and the hash of a reading */
     struct object_name object;
     struct marker_name marker;
@@ -109,7 +120,7 @@ struct step {
 struct reading {
     struct object_name name; /* has `after`, `last`, their chains, the size and the hash */
     bool is_complete;        /* The reading didn't end early. */
-    bool lacks_parts;        /* see settled_by_idx */
+    bool lacks_parts;        /* A compacted prepare isn't settled by the step's settled_by_idx. */
 };
 
 /* How a step has ended. */
@@ -124,17 +135,18 @@ struct step_result {
 /* The backoff of one kind of work. It is zeroed while nothing fails. */
 struct backoff {
     int64_t failing_since_ms;
-    unsigned failures;  /* consecutive failures */
-    int64_t resume_ms;  /* No step begins before this time. */
-    int64_t retry_ms;   /* No failed piece is retried before this time. */
-    int64_t offered_ms; /* While a retry is chosen, the marks of this time are ignored. */
+    unsigned failures; /* consecutive failures */
+    int64_t resume_ms; /* No step begins before this time. */
+    int64_t retry_ms;  /* No failed deletion or rewrite is retried before this time. */
+    /* While a retry is chosen, the objects that failed at this time may be taken again. */
+    int64_t offered_ms;
 };
 
 enum plan_state {
     PLAN_UNLISTED, /* The leader has no listing yet. */
     PLAN_JUDGING,  /* The leader doesn't know yet whether the archive ends in its log. */
-    PLAN_BLOCKED,  /* The archive doesn't, so nothing is written. Each listing is judged anew. */
-    PLAN_JOINED,   /* The archive does. This lasts to the end of the term. */
+    PLAN_BLOCKED,  /* The archive ends in another log: no writes. Each listing is judged anew. */
+    PLAN_JOINED,   /* The archive ends in this log. The state lasts to the end of the term. */
 };
 
 /* Whether the planner knows if the storage keeps copies of deleted objects. */
@@ -152,6 +164,8 @@ struct version_proof {
     bool is_blocked, is_refused; /* the outcome of the scan's last page */
 };
 
+/* An object that the storage refuses counts as damaged only if it is refused again after another
+ * one was served. Otherwise the credentials or the storage are at fault. */
 enum suspicion {
     SUSPICION_NONE,
     SUSPICION_REFUSED, /* The storage has refused the suspect. */
@@ -186,15 +200,17 @@ struct plan {
     uint64_t number; /* the highest object number that is known or was used */
 
     enum plan_state state;
+    /* when the last listing began and ended, and when the next one is due */
     int64_t listed_from_ms, listed_ms, list_at_ms;
 
     struct step running[PLAN_SLOTS]; /* zeroed where a slot is free */
     struct backoff backoffs[WORKS];
 
-    struct cut cut, next_cut; /* A first_idx of 0 means no cut. */
+    /* The cut to ship, and one that waits until that is finished. A first_idx of 0 means no cut. */
+    struct cut cut, next_cut;
     bool is_cut_begun;
     int64_t current_ms; /* The archive has all that was committed by then; 0 if unknown. */
-    bool rewrites_wait; /* Rewrites wait for the next cut. */
+    bool rewrites_wait; /* A reading had lacks_parts, so rewrites wait for the next cut. */
 
     struct scrub scrub;
     struct finding finding; /* the latest */
@@ -202,8 +218,10 @@ struct plan {
     uint64_t cold_number;   /* Cold objects with a higher number wait for cold_until_ms. */
     int64_t cold_until_ms;
 
-    int64_t in_flight_until_ms; /* Objects that nobody knows of may appear until then. */
-    uint64_t listed_erased_idx; /* The listing has all objects that matter to these erasures. */
+    /* Uploads without a reply, also those of former leaders, may take effect until then. */
+    int64_t in_flight_until_ms;
+    /* The listing lacks no object with content that the entries up to here erase. */
+    uint64_t listed_erased_idx;
     enum retention_check retention_check;
     enum archive_wait kept; /* the result of that check */
     int64_t retention_checked_ms;

@@ -1,6 +1,12 @@
-/* Takes a consistent cut of the buckets that the node leads, each interval, and tells it to their
- * shippers. Pure: the caller carries out one action at a time, and gives the answer to the function
- * that is named beside that action. All times are milliseconds of one monotonic clock. */
+/* The state machine of archived's main thread. In each *round* it polls the supervisor, and posts
+ * the results to the shippers of the buckets that the node leads (dispatch.h).
+ *
+ * Once per interval, a round takes a consistent *cut*: a position in the global order where a
+ * restore can end. It reads each leader's term and commit index (a *point*), then the store's
+ * position, and then the points again. Each bucket's part of the cut ends between its two points.
+ *
+ * The module is pure: the caller carries out one action at a time, and passes the reply to the
+ * function that is named beside that action. All times are milliseconds of one monotonic clock. */
 #pragma once
 
 #include "archived/core/dispatch.h"
@@ -16,7 +22,7 @@ struct rounds_config {
 enum round_action {
     ROUND_BEGIN,             /* load the key and the credentials; rounds_on_begun */
     ROUND_ASK_FIRST_POINTS,  /* archive_req; rounds_on_points */
-    ROUND_PROBE_PREFIX,      /* only while the node is empty and waits; rounds_on_prefix */
+    ROUND_PROBE_PREFIX,      /* a waiting node checks if the archive is empty; rounds_on_prefix */
     ROUND_ASK_POSITION,      /* position_req; rounds_on_position */
     ROUND_ASK_SECOND_POINTS, /* archive_req; rounds_on_points */
     ROUND_ASK_CLUSTER,       /* cluster_req; rounds_on_cluster */
@@ -40,16 +46,18 @@ struct rounds {
     int64_t due_ms;         /* when that action is due */
     bool is_woken;          /* The next round is due at once. */
     struct stop stop;
-    int64_t young_until_ms; /* A round without a cut is repeated soon, until this time. */
+    /* Until this time after the start, a round that fails to get a cut is repeated soon. */
+    int64_t young_until_ms;
     int64_t cut_due_ms;
     int64_t recut_ms;          /* when a cut that a stop waits for is taken again */
-    uint64_t highest_position; /* the highest position that any round was told */
+    uint64_t highest_position; /* the highest position that any round has received */
 
     /* The supervisor's last answers. */
     bool is_waiting; /* The node is empty, and asks whether the prefix is empty too. */
     uint64_t generation, format;
     bool are_positions_off;
     enum archive_prefix prefix;
+    /* the cut that another node's stop waits for, or 0; the last position in this node's logs */
     uint64_t wanted_position, last_position;
 
     /* The current round. */
@@ -59,7 +67,7 @@ struct rounds {
     bool takes_cut;
     unsigned polls; /* how often the first points were asked for again */
     uint64_t position;
-    int64_t position_ms; /* when the position was told */
+    int64_t position_ms; /* when the position was received */
 };
 
 /* The rounds borrow `dispatch`. */

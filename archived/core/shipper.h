@@ -1,6 +1,7 @@
-/* One bucket's plan, with what a node adds to it: its periods, its terms of leadership, and the
- * errors to report. Pure. The caller takes steps from `plan`, gives it their results, and ends each
- * with shipper_on_step. */
+/* A shipper connects one bucket's planner (plan.h) to the node. It derives the planner's periods
+ * from the settings, restarts it in each new term or generation, and keeps its errors for reports.
+ * Pure. The caller takes steps from `plan`, gives it their results, and ends each with
+ * shipper_on_step. */
 #pragma once
 
 #include "archived/core/plan.h"
@@ -36,12 +37,12 @@ struct shipper_report {
     uint64_t stored_bytes;
     char error[SHIPPER_ERROR_SIZE];  /* the error of the most urgent work that fails */
     char damage[SHIPPER_ERROR_SIZE]; /* the latest damage that was found, or empty */
-    int64_t damage_until_ms;         /* how long operators are to see that damage */
+    int64_t damage_until_ms;         /* when that damage is no longer shown */
     int64_t scrubbed_ms;             /* see struct scrub */
     struct object_name sample;       /* an object for a peer to read, or zeroed */
 };
 
-/* Returns the time of which all periods and pauses are multiples. */
+/* Returns the unit of the planner's periods and backoff: the upload interval, but at most 5 s. */
 uint64_t shipper_unit_ms(uint64_t interval_ms);
 void shipper_init(struct bucket_shipper *shipper, const struct shipper_config *config);
 void shipper_release(struct bucket_shipper *shipper);
@@ -49,7 +50,7 @@ void shipper_release(struct bucket_shipper *shipper);
  * `news`. */
 bool shipper_suspects_rewrites(const struct bucket_shipper *shipper,
                                const struct bucket_news *news);
-/* rewritten_idx: see struct log_facts. */
+/* Passes the news to the plan. struct log_facts explains rewritten_idx. */
 void shipper_on_news(struct bucket_shipper *shipper, const struct bucket_news *news,
                      uint64_t rewritten_idx, int64_t now_ms);
 void shipper_on_step(struct bucket_shipper *shipper, const struct step *step,

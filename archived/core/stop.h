@@ -1,5 +1,11 @@
-/* Decides what a stopping node waits for, so that a plain restore has its acknowledged events.
- * Pure. The rounds (rounds.h) feed it, and the supervisor limits its time. */
+/* Decides how long a stopping node waits for the archive, so that a restore without options has the
+ * events that the node has acknowledged.
+ *
+ * A restore ends at the latest *cut*, a position in the global order, that all buckets have
+ * archived. So the node takes a cut as its *target*, and waits until all leaders report it. If no
+ * cut is possible, as without a quorum, it waits only for the entries of the buckets that it leads.
+ *
+ * The module is pure. The rounds (rounds.h) feed it, and the supervisor limits its time. */
 #pragma once
 
 #include "proto/archive.h"
@@ -24,10 +30,10 @@ struct stop_facts {
     const struct msg_cluster_reply *cluster; /* NULL if netd didn't answer */
     uint32_t bucket_count;
     bool are_positions_off;
-    uint64_t last_position; /* see archive_reply */
+    uint64_t last_position; /* the last one in the node's logs; UINT64_MAX if unknown */
     bool has_own_entries;   /* The archive has the entries of the buckets that the node leads. */
 };
 
-/* Takes a position that was told in STOP_CUTTING, or 0 if there was none. */
+/* Raises the target to the position of a cut taken in STOP_CUTTING. 0 means that there was none. */
 void stop_on_position(struct stop *stop, uint64_t position);
 void stop_on_round(struct stop *stop, const struct stop_facts *facts);

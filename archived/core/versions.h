@@ -1,5 +1,9 @@
-/* The versions of a storage that keeps deleted objects, and the search for those that may have
- * erased content. Keys are paths below archive.url, and times those of plan.h. Pure. */
+/* Proves that erased content is gone from a storage that keeps old versions of deleted objects.
+ *
+ * A scan goes through the keys once, page by page. It stops before the first old version that may
+ * have erased content, and later resumes there. A version is ruled out by its name, or by a marker
+ * (name.h) whose listing included it. Keys are paths below archive.url, and times are those of
+ * plan.h. Pure. */
 #pragma once
 
 #include "archived/core/listing.h"
@@ -8,7 +12,7 @@
 
 struct version {
     size_t key_at;    /* the key's offset in the page's texts */
-    int64_t made_ms;  /* too late by at most the page's error_ms */
+    int64_t made_ms;  /* the creation time, too late by at most the page's error_ms */
     bool is_latest;   /* the newest version of its key */
     bool is_deletion; /* S3 calls it a delete marker */
 };
@@ -33,7 +37,7 @@ struct version_rules {
     const char *folder;            /* the bucket's folder: GENERATION/BUCKET/ */
     const struct listing *listing; /* supplies the markers */
     uint64_t in_flight_ms_max;
-    uint64_t proven_idx; /* A scan that shows no more than this is worthless. */
+    uint64_t proven_idx; /* The erasures up to here are proven already; a scan must show more. */
 };
 
 enum scan_state {

@@ -9,7 +9,7 @@
 #define ARCHIVE_KEY_TEXT_MIN 32U
 
 struct archive_key {
-    uint64_t id; /* in the names of objects; 0: there is no key */
+    uint64_t id; /* identifies the key in object names; 0 if there is no key */
     uint8_t secret[ARCHIVE_KEY_BYTES];
     const struct archive_key *next; /* an old key, which only decrypts; may be NULL */
 };
@@ -25,7 +25,8 @@ const struct archive_key *archive_key_find(const struct archive_key *first, uint
 /* Derives one object's secret from its salt. */
 void archive_key_derive(const struct archive_key *key, struct span salt,
                         uint8_t ret_secret[static ARCHIVE_KEY_BYTES]);
-/* A hash in a name would confirm a guess at the content, so with a key it is a MAC. */
+/* The next two return a hash chain or a digest as an object's name has it. With a key that is a
+ * MAC, because a plain hash would confirm a guess at the content. */
 uint64_t archive_key_hide_chain(const struct archive_key *key, uint64_t chain);
 void archive_key_hide_hash(const struct archive_key *key, struct span digest,
                            uint64_t ret_hash[static 2]);

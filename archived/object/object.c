@@ -136,7 +136,7 @@ bool object_run_cipher(struct buf *object, const struct archive_key *key, const 
 
 /* --- Reading --- */
 
-/* At worst each entry, of 7 bytes, has a block of its own. */
+/* The worst case is a block for each entry, with entries of only 7 bytes. */
 uint64_t object_bytes_max(const struct object_name *name)
 {
     return min_u64(FRONT_BYTES + OBJECT_TAG_BYTES + (8 * name->size), INT32_MAX);

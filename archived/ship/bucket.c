@@ -134,7 +134,7 @@ struct step bucket_io_work(struct bucket_io *io, const struct dispatch_task *tas
     shipper_on_step(&io->shipper, &step, &result, now_ms());
     if (plan->state == PLAN_JOINED && end_of(&plan->listing) != io->cached_idx &&
         step.begun_ms >= io->cache_due_ms)
-        write_cache(io); /* so that a later process notices what has vanished */
+        write_cache(io); /* The cache lets a later process notice lost objects. */
     if (io->has_compared && step.begun_ms - io->cached_ms >= CACHE_MS) {
         write_cache(io);
         io->has_compared = false;

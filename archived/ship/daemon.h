@@ -7,10 +7,11 @@
 #include "common/uuid.h"
 #include "proto/messages.h"
 
-/* Changes when a directory appears that the process needs. The rules of its sandbox are about
- * inodes, so it then asks to be started again. 0: the archive's directory is missing. */
+/* Returns a value that changes when the archive's directory is replaced, or the node's meta.json
+ * appears. The sandbox's rules are bound to inodes, so the process then asks for a restart. Returns
+ * 0 if the archive's directory is missing. */
 uint64_t daemon_stamp(const struct config *config);
-/* stamp: from before the sandbox. plan: the split whose children it uploads, or NULL. Returns the
- * exit status. */
+/* Runs the daemon, and returns its exit status. `stamp` is daemon_stamp from before the sandbox was
+ * entered. `plan` is the split whose new buckets this process uploads, or NULL. */
 int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t stamp,
                const struct msg_split_plan *plan, const struct log *log);

@@ -4,6 +4,6 @@
 
 #include "archived/ship/workers.h"
 
-/* Sets `problem` to what is wrong with the files, or to "". The keys have been loaded. */
+/* Sets `problem` to what is wrong with the files, or to "". `access` must have loaded its keys. */
 void key_files_check(struct access *access, struct workers *workers,
                      char problem[static STORAGE_ERROR_SIZE]);

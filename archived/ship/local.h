@@ -9,8 +9,8 @@
 #include "common/layout.h"
 
 struct local_segment {
-    uint64_t after; /* the entry before its first */
-    uint64_t stamp; /* changes when it is rewritten; 0: its header or checkpoint can't be read */
+    uint64_t after; /* the last entry before the segment */
+    uint64_t stamp; /* changes with each rewrite; 0 if the header or checkpoint is unreadable */
     uint64_t begun_ms;
     bool is_rewritten;
 };
@@ -19,12 +19,12 @@ struct local_log {
     struct layout_path dir;
     struct disk *disk;
     struct format_salt salt;
-    uint64_t front_bytes;
-    struct buf segments; /* struct local_segment, by number; may be set from a cache */
+    uint64_t front_bytes; /* the size of a segment's header and checkpoint */
+    struct buf segments;  /* struct local_segment, by number; may be set from a cache */
     struct lsn durable;
     char active_path[48];
-    /* Shipping and upkeep each go on where they were, because a search reads much of a segment.
-     * Readings that overlap in time take the next free cursor. */
+    /* Uploads of new entries and other work each prefer their own cursor, because a seek reads much
+     * of a segment. A read whose cursor is busy takes the next free one. */
     struct history_read cursors[PLAN_SLOTS];
     bool is_reading[PLAN_SLOTS];
 };
@@ -32,23 +32,24 @@ struct local_log {
 /* The arguments and results of local_read. */
 struct local_reading {
     const struct step *step;
-    uint64_t bytes_max;
+    uint64_t bytes_max; /* limits the entries' size, but the first one is always taken */
     struct object_writer *writer;
     void (*on_read)(void *ctx, uint64_t bytes); /* may wait, while others use the log */
     void *ctx;
     /* The remaining fields are the results. Their hash chains aren't hidden by a key. */
-    struct wal_point before, last;
-    bool is_complete, lacks_parts;
-    uint64_t damaged_segment; /* after an error */
+    struct wal_point before, last; /* the entry step->after, and the last one that was taken */
+    bool is_complete, lacks_parts; /* see struct reading */
+    uint64_t damaged_segment;      /* the segment to name after an error */
 };
 
-/* Initialises *log where it is. */
+/* Initialises *log, which must not be moved afterwards. */
 void local_open(struct local_log *log, const struct config *config, const struct uuid *cluster_id,
                 uint32_t bucket);
 void local_close(struct local_log *log);
+/* Sets the durable end of the log, beyond which nothing is read, and adds new segments. */
 void local_set_end(struct local_log *log, struct lsn durable);
-/* Looks at the segments with these entries, and tells the plan of those that were written anew.
- */
+/* Checks the segments with the entries in (after, last], and calls plan_on_rewritten for each whose
+ * stamp has changed. */
 void local_look(struct local_log *log, uint64_t after, uint64_t last, struct plan *plan);
 /* Returns the last entry of the last rewritten segment, or 0 if there is none. */
 uint64_t local_rewritten_idx(const struct local_log *log);

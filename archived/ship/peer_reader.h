@@ -1,5 +1,6 @@
-/* The thread that carries out the reads of archived/core/peer.h. Whatever the storage does, none of
- * these functions waits for it. */
+/* The thread that downloads another node's object, to check that both nodes use the same storage
+ * and key (archived/core/peer.h). Whatever the storage does, none of these functions waits for
+ * it. */
 #pragma once
 
 #include "archived/core/peer.h"

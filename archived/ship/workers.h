@@ -11,7 +11,7 @@ struct workers;
 struct workers *workers_new(struct access *access, const struct uuid *cluster_id, int wake_fd);
 /* Starts the threads, unless they run. They never end. `access` must have its key by now. */
 void workers_start(struct workers *workers);
-/* The dispatch may be used until workers_unlock, which lets the threads see its news. */
+/* Locks and returns the dispatch. workers_unlock lets the threads see what was posted to it. */
 struct dispatch *workers_lock(struct workers *workers);
 void workers_unlock(struct workers *workers);
 /* Whether a bucket that the node leads has an object with this key. The caller holds no lock. */

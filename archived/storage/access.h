@@ -23,14 +23,14 @@ struct access {
     /* The keys are read once, before any other thread uses them. */
     struct archive_key key;
     struct buf old_keys;      /* struct archive_key: the list that key.next leads to */
-    pthread_mutex_t renewing; /* see renewal.c; it is taken before the other two */
+    pthread_mutex_t renewing; /* held during a renewal; taken before the other two locks */
     pthread_mutex_t lock;     /* guards the next five fields */
     struct open_part *parts;  /* the files that threads are writing now (directory.c) */
     struct credentials credentials;
     struct validity validity;
     char renewal_error[STORAGE_ERROR_SIZE]; /* why the last renewal failed */
     struct buf certificates;
-    atomic_uint_least64_t requests[REQUEST_METHODS][2]; /* failed, done */
+    atomic_uint_least64_t requests[REQUEST_METHODS][2]; /* counts: [0] failed, [1] succeeded */
     atomic_uint_least64_t sent_bytes;
     atomic_uint_least64_t wait_told_ms; /* when a command last said that it waits (retry.h) */
 };
@@ -40,14 +40,15 @@ struct role {
     enum archive_provider provider;
     struct buf url;
     size_t origin_len;             /* the length of the URL without its path */
-    struct span arn, session_name; /* a web identity's; the name may be empty */
-    struct buf token;              /* proves who asks; may be empty */
+    struct span arn, session_name; /* only for a web identity; the name may be empty */
+    struct buf token;              /* authenticates the request; may be empty */
 };
 
 void access_init(struct access *access, const struct config *config, struct opener *opener);
 void access_release(struct access *access);
-/* Reads the files again, and makes no request. On failure, *error says what is wrong, and what was
- * read before stays. */
+/* Loads the keys unless that is done, and for S3 reads the files of credentials and CA certificates
+ * again. It makes no request. On failure, *error says what is wrong, and what was read before
+ * stays. */
 bool access_load(struct access *access, struct buf *error);
 /* Replaces *ids by the ids (uint64_t) of the keys that the files have now. A restore would read
  * those, while the keys in use stay as they were first read. On failure, *error says what is
@@ -59,6 +60,7 @@ bool access_reload_credentials(struct access *access, struct buf *error);
  * a failure. */
 bool access_read_role(struct access *access, struct role *role, struct buf *error);
 void role_release(struct role *role);
+/* Counts a request. `is_done` means that it has succeeded. */
 void access_count(struct access *access, enum request_method method, bool is_done);
 /* Prints the counters in the form of stats_reply. */
 void access_print_stats(struct access *access, struct buf *out);

@@ -1,9 +1,10 @@
-/* Credentials for S3, the file that AWS's tools keep them in, and when they are renewed. Pure. */
+/* Parses credentials for S3, also from the file of AWS's tools, and schedules their renewal.
+ * Pure. */
 #pragma once
 
 #include "common/buf.h"
 
-/* Printable ASCII, since they go into headers. */
+/* All values are printable ASCII, since they go into HTTP headers. */
 struct credentials {
     char id[256], secret[256];
     char token[32768]; /* may be empty */
@@ -11,15 +12,16 @@ struct credentials {
 
 /* When credentials are renewed, in milliseconds of a monotonic clock. A zeroed one is due. */
 struct validity {
-    uint64_t renew_ms, end_ms;
-    uint64_t failed_ms; /* when the last renewal failed, or 0 */
+    uint64_t renew_ms, end_ms; /* when to renew them, and when they expire */
+    uint64_t failed_ms;        /* when the last renewal failed, or 0 */
 };
 
 /* Ignores white space around the values. Returns false if the id or the secret is missing, or if a
  * value is too long or not printable ASCII. */
 bool credentials_set(struct credentials *credentials, struct span id, struct span secret,
                      struct span token);
-/* Lines before the first [section] count for every profile, so a file of shell variables works. */
+/* Parses one profile of an AWS credentials file, and fails as credentials_set does. Lines before
+ * the first [section] count for every profile, so a file of shell variables works. */
 bool credentials_parse(struct span text, struct span profile, struct credentials *ret_credentials);
 bool credentials_equal(const struct credentials *one, const struct credentials *other);
 /* Replaces *token by the text without the white space around it. Returns false if that is empty, or
@@ -28,9 +30,11 @@ bool credentials_take_token(struct span text, struct buf *token);
 /* Wipes the whole buffer, and releases it. */
 void secret_release(struct buf *secret);
 
+/* A role's credentials are renewed 15 minutes before they expire, or halfway if that is later. */
 struct validity validity_of_role(uint64_t now_ms, uint64_t lasts_ms);
-/* A file tells no end, and may be replaced at any time. */
+/* A file's credentials have no expiry. It may be replaced at any time, so it is read every 2 s. */
 struct validity validity_of_file(uint64_t now_ms);
-/* Makes a renewal due, because the storage has refused the credentials before their end. */
+/* Makes a renewal due, because the storage has refused the credentials before their expiry. */
 void validity_on_refused(struct validity *validity);
+/* Whether to renew now. A failed renewal is followed by a pause of 0.5 to 30 s. */
 bool validity_is_due(const struct validity *validity, uint64_t now_ms);

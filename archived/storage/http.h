@@ -1,5 +1,5 @@
-/* One HTTP request at a time, by libcurl, to the storage or to a provider of credentials. It
- * follows no redirect, and takes no setting from the environment. */
+/* Sends one blocking HTTP request at a time, with libcurl, to the storage or to a provider of
+ * credentials. It follows no redirect, and takes no setting from the environment. */
 #pragma once
 
 #include <curl/curl.h>
@@ -17,17 +17,17 @@ struct http_request {
     const char *method, *url;
     struct span peer;    /* the server's name in errors */
     struct span headers; /* each ends with a NUL */
-    struct span body;    /* of a PUT or a POST */
-    bool is_direct;      /* it bypasses archive.proxy */
-    uint64_t timeout_ms; /* each MiB that is transferred adds as much */
-    const char *if_late; /* the advice if time runs out; NULL: see archive.timeout_ms */
+    struct span body;    /* sent only with a PUT or a POST */
+    bool is_direct;      /* The request bypasses archive.proxy. */
+    uint64_t timeout_ms; /* the time limit, which grows by as much for each MiB transferred */
+    const char *if_late; /* the advice in a timeout's error; NULL: "see archive.timeout_ms" */
     struct buf *to;      /* is replaced by the reply's body */
     uint64_t bytes_max;  /* a longer body is cut somewhere beyond this */
 };
 
 struct http_reply {
     long status;
-    uint64_t date_ms; /* since 1970, by the server's clock */
+    uint64_t date_ms; /* Unix time from the Date header, or else from the local clock */
 };
 
 /* How long a server may take for what needs no work, such as accepting a connection. */

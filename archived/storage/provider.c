@@ -20,12 +20,12 @@
 struct fetching {
     struct http http;
     struct role role;
-    /* These describe the next request. The path follows the role's URL, and each header ends with a
+    /* The parts of the next request. The path follows the role's URL, and each header ends with a
      * NUL. */
     struct buf path, headers, form;
-    uint64_t timeout_ms; /* applies to the next request, as does the advice for errors */
-    const char *if_late, *if_missing;
-    struct buf body; /* the body of the last reply */
+    uint64_t timeout_ms;              /* the next request's time limit */
+    const char *if_late, *if_missing; /* the advice after a timeout, and after a 404 */
+    struct buf body;                  /* the body of the last reply */
     uint64_t date_ms;
 };
 

@@ -3,8 +3,8 @@
 
 #include "archived/storage/storage.h"
 
-/* The credentials for the next request, renewed first if that is due. Old ones serve while a
- * renewal fails. ERR_AGAIN: there have never been any. */
+/* Copies the credentials for the next request, and renews them first if that is due. The old ones
+ * stay in use while renewals fail. Returns ERR_AGAIN if there have never been any. */
 enum err renewal_take(struct storage *storage, struct credentials *ret_credentials) MUST_CHECK;
 /* Call it when the storage has refused *credentials. Returns true if they are replaced by others,
  * so that the request is worth repeating at once. Otherwise storage->error says why the renewal

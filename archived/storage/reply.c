@@ -16,7 +16,7 @@
 #include "common/assert.h"
 #include "common/lines.h"
 
-/* This many bytes in a row don't agree with a secret by chance. */
+/* A text quotes a secret if they share this many bytes in a row, which chance doesn't explain. */
 #define QUOTE_LEN    16U
 #define ROLE_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_+=,.@-"
 

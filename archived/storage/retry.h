@@ -14,13 +14,14 @@
 #define RETRY_MS_MAX              600000U
 #define RETRY_PAUSE_MS_MAX        5000U
 
-/* The failures of one request. Zeroed is none. */
+/* The failures of one request. It starts zeroed. */
 struct retry {
     uint64_t failures;
     uint64_t first_failure_ms;
 };
 
-/* Counts a failure, and returns how long to pause before the next try. 0: give up. Pure. */
+/* Counts a failure, and returns the pause before the next try, or 0 to give up. `has_succeeded`
+ * says whether any request of the process has. Pure. */
 uint64_t retry_pause_ms(struct retry *retry, bool has_succeeded, uint64_t now_ms, uint32_t random);
 /* Counts the request that has ended with `err`. If it is to be sent again, this pauses and returns
  * true. A long wait is announced on stderr. */

@@ -42,7 +42,7 @@ struct exchange {
     /* The remaining fields are the results. */
     struct http_reply reply;
     bool has_no_key, is_cold, lacks_credentials;
-    bool is_denied; /* this kind of request isn't allowed, or not known */
+    bool is_denied; /* The server forbids this kind of request, or doesn't implement it. */
 };
 
 struct paging {

@@ -9,16 +9,16 @@
 
 struct signed_request {
     const char *method;
-    struct span host;  /* as in the header Host */
-    const char *path;  /* encoded */
-    const char *query; /* encoded and sorted; may be empty */
+    struct span host;  /* the value of the Host header */
+    const char *path;  /* percent-encoded */
+    const char *query; /* percent-encoded and sorted; may be empty */
     struct span body;
     const char *region;
-    struct span sse, sse_kms_key_id; /* they go with a PUT; may be empty */
+    struct span sse, sse_kms_key_id; /* server-side encryption of a PUT; may be empty */
     time_t time;
 };
 
-/* Appends a value of a query, encoded. */
+/* Appends a query value, percent-encoded. */
 void sign_encode(struct buf *out, struct span text);
 /* Appends all headers that describe the request, and Authorization. Each ends with a NUL. AWS and
  * Ceph refuse a request that has a further such header, which the signature doesn't cover. */

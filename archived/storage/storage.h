@@ -1,9 +1,10 @@
-/* Where objects are kept: a directory, or an S3 server. Each thread has a storage of its own, and
- * all calls block. Keys are paths below archive.url.
+/* One interface to the archive's storage, which is a directory or an S3 server. Each thread has a
+ * storage of its own, and all calls block. Keys are paths below archive.url. A *generation* is a
+ * store's folder there; a restore or a split begins a new one.
  *
- * Errors: ERR_NOTFOUND and ERR_COLD, only of `get`; ERR_AGAIN, it may work soon; ERR_IO, it
- * probably needs an operator. `error` then says what happened. A request that failed may take
- * effect all the same. */
+ * ERR_AGAIN means that a request may work soon, and ERR_IO that it probably needs an operator. Only
+ * `get` returns ERR_NOTFOUND and ERR_COLD. After a failure, `error` says what happened. A request
+ * that failed may still take effect. */
 #pragma once
 
 #include "archived/core/versions.h"
@@ -15,16 +16,16 @@
 #define ERR_COLD ERR_LOCKED
 
 struct storage_item {
-    const char *name; /* within the folder */
+    const char *name; /* relative to the listed folder */
     bool is_folder;
     uint64_t bytes;
-    uint64_t age_ms; /* by the storage's own clock */
-    /* Its storage class is a cold one. Only a GET is sure: a thawed object keeps that class, and
-     * listings don't show the cold tiers of Intelligent-Tiering. */
+    uint64_t age_ms; /* measured by the storage's own clock */
+    /* The object has a cold storage class. Only a GET shows whether it can be read: a thawed object
+     * keeps that class, and listings don't show the cold tiers of Intelligent-Tiering. */
     bool is_cold;
 };
 
-/* False: no further items are wanted. */
+/* Gets each item of a listing, and returns false to end the listing. */
 typedef bool storage_each_fn(void *ctx, const struct storage_item *item);
 
 struct storage_key {
@@ -34,52 +35,54 @@ struct storage_key {
 struct storage {
     const struct storage_ops *ops;
     struct access *access;
-    bool is_patient; /* it repeats requests some times, as a command must */
-    bool writes;     /* its listings remove what interrupted writers have left */
+    bool is_patient; /* Failed requests are retried (retry.h), as commands need. */
+    bool writes;     /* storage_read_listing removes the files of interrupted uploads. */
     char error[STORAGE_ERROR_SIZE];
 };
 
 struct storage_ops {
-    /* Durable and whole, or not at all. */
+    /* Stores an object atomically and durably. */
     enum err (*put)(struct storage *, const char *key, struct span bytes);
-    /* Replaces what `to` has. Of a larger object, more than bytes_max arrive, but not all. */
+    /* Replaces *to by the object. One that exceeds bytes_max may be truncated, but to->len then
+     * exceeds bytes_max too. */
     enum err (*get)(struct storage *, const char *key, uint64_t bytes_max, struct buf *to);
-    /* It may be missing. */
+    /* A missing object is no error. */
     enum err (*remove)(struct storage *, const char *key);
-    /* folder: "" or a path that ends with a slash; it may be missing. */
+    /* `folder` is "", or a path that ends with a slash. A missing folder counts as empty. */
     enum err (*list)(struct storage *, const char *folder, storage_each_fn *each, void *ctx);
-    /* *ret_kept: ARCHIVE_WAIT_NONE if deleted objects are gone. */
+    /* Sets *ret_kept to ARCHIVE_WAIT_NONE if the storage keeps no versions of deleted objects. */
     enum err (*ask_versioning)(struct storage *, enum archive_wait *ret_kept);
-    /* Fills the empty *page with some keys behind `after`, in all folders. */
+    /* Fills the empty *page with the versions of the next keys after `after`, in all folders. */
     enum err (*list_versions)(struct storage *, const char *after, struct version_page *page);
     void (*close)(struct storage *);
 };
 
-/* access is borrowed. */
+/* storage_open calls one of the next two, depending on archive.url. All borrow `access`. */
 struct storage *storage_open(struct access *access);
 struct storage *directory_open(struct access *access);
 struct storage *s3_open(struct access *access);
 void storage_close(struct storage *storage);
 
-/* GENERATION/BUCKET/NAME; name may be "". */
+/* Returns GENERATION/BUCKET/NAME, which is the bucket's folder if `name` is "". */
 struct storage_key storage_key(uint64_t generation, uint32_t bucket, const char *name);
 struct storage_key storage_object_key(uint64_t generation, uint32_t bucket,
                                       const struct object_name *name);
-/* GENERATION/follows/PREDECESSOR: a marker whose name says all. */
+/* Returns GENERATION/follows/PREDECESSOR, the marker which records that a split has made the
+ * generation from that predecessor. */
 struct storage_key storage_predecessor_key(uint64_t generation, uint64_t predecessor);
 
-/* These count their requests, and repeat them for a patient storage. */
+/* The functions below count their requests, and retry them if the storage is_patient. */
 enum err storage_put(struct storage *storage, const char *key, struct span bytes) MUST_CHECK;
 enum err storage_get(struct storage *storage, const char *key, uint64_t bytes_max,
                      struct buf *to) MUST_CHECK;
 enum err storage_remove(struct storage *storage, const char *key) MUST_CHECK;
-/* Empties *found, to which `each` then adds: it gets that buffer as its ctx. */
+/* Lists a folder. `each` gets `found` as its ctx, which is emptied before each attempt. */
 enum err storage_list(struct storage *storage, const char *folder, storage_each_fn *each,
                       struct buf *found) MUST_CHECK;
-/* Replaces *listing. Its times are those of clock_monotonic_ms. */
+/* Replaces *listing by the bucket's, sorted. Its times are those of clock_monotonic_ms. */
 enum err storage_read_listing(struct storage *storage, uint64_t generation, uint32_t bucket,
                               struct listing *listing) MUST_CHECK;
-/* Replaces *page. Its times are those of clock_monotonic_ms. */
+/* Replaces *page as list_versions fills it. Its times are those of clock_monotonic_ms. */
 enum err storage_read_versions(struct storage *storage, const char *after,
                                struct version_page *page) MUST_CHECK;
 /* Replaces *buckets by the numbers (uint32_t) of the generation's folders, ascending. */
@@ -93,6 +96,6 @@ enum err storage_read_predecessor(struct storage *storage, uint64_t generation,
  * first. */
 enum err storage_read_generations(struct storage *storage, struct buf *generations) MUST_CHECK;
 
-/* For the two kinds of storage: sets `error`, and returns err. */
+/* Sets storage->error, and returns `err`. */
 enum err storage_fail(struct storage *storage, enum err err, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

@@ -10,7 +10,7 @@
  * to its thread while it is running, and to its reader once it is done. */
 #include "archived/tools/fetcher.h"
 
-/* At 30 ms a request, they fetch 1,600 objects a second. S3 allows 5,500 for each prefix. */
+/* The threads fetch up to 1,600 objects a second at 30 ms a request. S3 allows 5,500 per prefix. */
 #define THREADS_MAX 48U
 /* The pool grows with the downloads that succeed, because a burst of connections can overflow the
  * backlog of a small server. */

@@ -12,7 +12,7 @@
 
 #include "archived/tools/archive.h"
 
-/* For all queues together. Bytes are those of the plain entries. */
+/* The limits apply to all queues together, and count uncompressed bytes. */
 #define FETCH_AHEAD_BYTES_MAX   (80U << 20)
 #define FETCH_AHEAD_OBJECTS_MAX 64U
 
@@ -21,32 +21,33 @@ enum fetch_state { FETCH_WAITING, FETCH_RUNNING, FETCH_DONE };
 struct fetch {
     uint32_t bucket;
     struct object_name name;
-    /* These are the results of archive_fetch. */
+    /* The results of archive_fetch. */
     enum err err;
     struct object_reader reader;
     struct archive_text problem;
 
-    /* These are the fetcher's own. */
+    /* The remaining fields are private to the fetcher. */
     enum fetch_state state;
     STAILQ_ENTRY(fetch) in_queue;
     TAILQ_ENTRY(fetch) in_waiting;
 };
 
-/* It belongs to one thread. */
+/* Only one thread may use a queue. */
 struct fetch_queue {
     struct fetcher *fetcher;
     STAILQ_HEAD(, fetch) fetches;
 };
 
-/* The archive is borrowed, and has been identified. */
+/* Borrows the archive, for which archive_identify must have succeeded. */
 struct fetcher *fetcher_new(const struct archive *archive);
 /* All queues must be empty. */
 void fetcher_free(struct fetcher *fetcher);
 
 void fetch_queue_init(struct fetch_queue *queue, struct fetcher *fetcher);
-/* False: the limits are reached, and the queue isn't empty. */
+/* Queues a download. Returns false if the limits are reached, and the queue isn't empty. */
 bool fetch_queue_add(struct fetch_queue *queue, uint32_t bucket, const struct object_name *name);
-/* Returns the first object once it is done. It is valid until it is popped. NULL: there is none. */
+/* Waits for the first download, and returns it, or NULL if the queue is empty. The result is valid
+ * until it is popped. */
 struct fetch *fetch_queue_wait(struct fetch_queue *queue);
 void fetch_queue_pop(struct fetch_queue *queue);
 /* Pops all objects. It waits for those that are being downloaded. */

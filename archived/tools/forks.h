@@ -20,21 +20,23 @@ struct boundaries {
     size_t next;       /* the first one that the reader hasn't passed */
 };
 
-/* Replaces what it had. Zeroed is valid for this and for boundaries_release. */
+/* Replaces *boundaries by those of the listing. A zeroed struct may be filled or released. */
 void boundaries_collect(struct boundaries *boundaries, const struct listing *listing);
 void boundaries_release(struct boundaries *boundaries);
-/* The reader's next entry is this one. */
+/* Moves the cursor, so that entry idx is the next to be matched. */
 void boundaries_seek(struct boundaries *boundaries, uint64_t idx);
-/* Test 2, for each entry in turn. False: an object of another history begins or ends here. */
+/* Applies test 2 to the next entry; none may be skipped without a seek. Returns false if an object
+ * of another history begins or ends there. */
 bool boundaries_match(struct boundaries *boundaries, const struct archive_key *keys,
                       const struct wal_point *point);
 
-/* Test 1. */
+/* Applies test 1, and returns true if it finds a fork. */
 bool forks_show_in_names(const struct listing *listing);
 /* Lists on stderr where the bucket's histories end. */
 void forks_print_tips(const struct archive *archive, uint32_t bucket);
-/* Applies `--end`, a list of chains with commas between. Each is the tip of a history in some
- * bucket, whose other objects become foreign. False: a message went to stderr. */
+/* Applies `--end`, a comma-separated list of chains. Each is the tip of a history in some bucket,
+ * whose other objects become OWNER_FOREIGN. Prints the reason to stderr if it returns false. */
 bool forks_select(struct archive *archive, struct span list);
-/* Repeats that for a bucket that has been listed again, in the thread of that storage. */
+/* Repeats the selection for a bucket that has been listed again. `storage` is the calling
+ * thread's. */
 bool forks_select_again(const struct archive *archive, struct storage *storage, uint32_t bucket);

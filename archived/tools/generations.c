@@ -1,4 +1,5 @@
-/* `sierradb archive list` and `sierradb archive remove`. Names tell all, so they need no key. */
+/* `sierradb archive list` and `sierradb archive remove`. Both read only the names of objects, so
+ * they need no encryption key. */
 #include <inttypes.h>
 #include <jansson.h>
 #include <unistd.h>
@@ -11,14 +12,14 @@
 #include "common/cli/time_text.h"
 #include "common/clock.h"
 
-/* A store that has written since may still be running. */
+/* A store whose newest object is younger than this may still be running. */
 #define QUIET_MS_MIN 3600000
 
 struct summary {
     uint64_t objects, bytes;
     struct generation_facts facts;
     bool is_whole;   /* no bucket has a gap */
-    uint64_t age_ms; /* of its newest object */
+    uint64_t age_ms; /* the age of the generation's newest object */
     bool is_encrypted;
     bool lacks_key; /* keys are configured, but they don't open all objects */
 };
@@ -244,7 +245,8 @@ static bool may_remove(struct archive *archive, struct summary *ret_summary)
            refuse("that generation was written to in the last hour: stop its store, and wait");
 }
 
-/* From the end, so that what an interruption leaves has no gap. */
+/* Removes the bucket's objects from the last to the first, so that an interruption leaves no
+ * gap. */
 static bool remove_bucket(struct archive *archive, uint32_t bucket, struct progress *progress)
 {
     const struct listing *listing = &archive->listings[bucket];
@@ -263,7 +265,7 @@ static bool remove_bucket(struct archive *archive, uint32_t bucket, struct progr
     return err == ERR_OK || archive_fail(archive);
 }
 
-/* The lists go first: a generation without other objects isn't found again. */
+/* The membership lists go first: a generation without other objects isn't found again. */
 static bool remove_members(struct archive *archive, struct progress *progress)
 {
     const struct listed_members *objects = BUF_ITEMS(struct listed_members, &archive->members);

@@ -42,7 +42,8 @@ enum err journal_open(struct journal *journal, uint64_t *ret_valid_idx, bool *re
     for (; count < BUF_COUNT(struct record, &journal->records); count++) {
         const struct record *record = &BUF_ITEMS(struct record, &journal->records)[count];
         if (record->checksum != checksum_of(record)) {
-            /* This record may have begun inside its predecessor, which is void then, too. */
+            /* The torn record may have begun inside the previous one's range, so that range isn't
+             * trusted either. */
             valid_idx = count > 0 ? record[-1].after : 0;
             break;
         }

@@ -27,22 +27,23 @@ struct provenance {
 
 struct journal {
     /* The caller sets these, and zeroes the rest. All are borrowed. */
-    struct disk *disk; /* This is the bucket's directory. */
+    struct disk *disk; /* the bucket's directory */
     const struct listing *listing;
-    bool undoes_deletions;
+    bool undoes_deletions; /* Overlapping objects count in fingerprints too (--until). */
 
     struct file *file;
     struct buf records;
 };
 
-/* Opens or creates the file. A log's entries up to *ret_valid_idx may be kept. *ret_is_outdated:
- * the archive or the options have changed for the entry after that. */
+/* Opens or creates the file. A log's entries up to *ret_valid_idx may be kept. *ret_is_outdated
+ * says whether the archive or the options have changed for the entry after that. */
 enum err journal_open(struct journal *journal, uint64_t *ret_valid_idx,
                       bool *ret_is_outdated) MUST_CHECK;
 void journal_close(struct journal *journal);
-/* The log now ends with this entry, durably. This forgets the records of later ones. */
+/* Drops the records of the entries after last_idx. The log must already end there, durably. */
 enum err journal_truncate(struct journal *journal, uint64_t last_idx) MUST_CHECK;
-/* The entries that follow `after` are about to be written. The listing must have the first one. */
+/* Records the source of the entries that follow `after`. Call it before they are written. The
+ * listing must have the first of them. */
 enum err journal_add(struct journal *journal, uint64_t after,
                      struct provenance provenance) MUST_CHECK;
 /* Returns the maximum of each field over all records. */

@@ -96,8 +96,8 @@ enum err log_writer_flush(struct log_writer *writer)
 enum err log_writer_finish(struct log_writer *writer)
 {
     const enum err err = writer->rewrite.file != NULL ? seal_segment(writer) : ERR_OK;
-    if (err == ERR_OK)
-        (void)writer->disk->ops->unlink(writer->disk, REWRITE_DIR); /* It is empty, or missing. */
+    if (err == ERR_OK) /* The directory is empty by now, or was never made. */
+        (void)writer->disk->ops->unlink(writer->disk, REWRITE_DIR);
     return err;
 }
 

@@ -28,7 +28,7 @@
 #include "bucketd/disk_posix.h"
 #include "common/layout.h"
 
-/* After so many listings without progress, a missing object is lost. */
+/* A missing object counts as lost after this many listings without progress. */
 #define LISTINGS_MAX 3U
 
 struct work {

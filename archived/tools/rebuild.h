@@ -1,5 +1,6 @@
 /* Rebuilds one bucket's log from its archived objects, for a restore. It downloads only the part
- * that an earlier run hasn't. */
+ * that an earlier run hasn't (journal.h). Each entry comes from the object of highest rank that has
+ * it, or from an older copy if that object can't be read. */
 #pragma once
 
 #include "archived/tools/fetcher.h"
@@ -20,9 +21,9 @@ struct rebuilding {
     void (*on_progress)(void *ctx, uint64_t bytes, bool is_kept);
     void *ctx;
 
-    /* These are the results. With ERR_OK and ERR_CORRUPT, the log is sealed and intact up to
-     * log.last. ERR_CORRUPT: no intact object has the next entry. ERR_EXISTS: there is a fork.
-     * Other errors are those of the storage or the disk. */
+    /* The remaining fields are the results. With ERR_OK and ERR_CORRUPT, the log is sealed and
+     * intact up to log.last. ERR_CORRUPT: no intact object has the next entry. ERR_EXISTS: there is
+     * a fork. Other errors are those of the storage or the disk. */
     enum err err;
     struct archive_text problem;
     struct log_facts log;

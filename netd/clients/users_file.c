@@ -35,8 +35,8 @@ enum err users_file_read(const struct config *config, struct opener *opener,
     return users != NULL ? ERR_OK : ERR_CONFIG;
 }
 
-/* As for network.password_file, the mode may let the group read, but not write, and gives others
- * nothing (the mask 027). */
+/* The file's mode may let the group read, but not write, and must give others nothing (the mask
+ * 027). network.password_file has the same rule. */
 static bool read_text(int fd, struct stat *ret_status, struct buf *text, struct buf *error)
 {
     if (fstat(fd, ret_status) != 0) {

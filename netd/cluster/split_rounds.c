@@ -136,7 +136,8 @@ struct span rounds_report(struct cluster *cluster, struct buf *notes)
     return buf_span(&split->report);
 }
 
-/* What an unreachable node has said no longer counts, nor does what it said of another plan. */
+/* Returns the stage that the node has reported. It counts as still copying if it is unreachable, or
+ * if its report is about another revision of the plan. */
 static enum split_stage stage_of(const struct cluster *cluster, uint32_t node)
 {
     const struct rec_split_node *said = &cluster->split.words[node].said;

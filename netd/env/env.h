@@ -1,7 +1,7 @@
-/* What netd's core knows of the world: clocks, random bytes, and a few facts of its process.
- * posix.h has the real one, and the simulator has its own.
+/* The interface through which netd's core gets clocks, random bytes, and facts about its process.
+ * posix.h has the real implementation, and the simulator has its own.
  *
- * Bytes come and go through three interfaces, which each of the two implements as well:
+ * I/O goes through three other interfaces, each also with a real and a simulated implementation:
  * netd/clients/io.h, netd/routing/links.h and netd/peers/wire.h. */
 #pragma once
 
@@ -11,15 +11,16 @@
 struct netd_env;
 
 struct netd_env_ops {
-    /* Loop time: monotonic, and the same for all that one wake-up brings. */
+    /* Returns the monotonic time that the event loop has cached when it woke up. */
     uint64_t (*now_ms)(struct netd_env *);
-    /* The same clock, as of now. */
+    /* Reads the same clock, without that cache. */
     uint64_t (*now_ns)(struct netd_env *);
-    /* Since the epoch. It may jump. */
+    /* Returns Unix time, which may jump. */
     uint64_t (*wall_ns)(struct netd_env *);
-    /* Fit for secrets. */
+    /* Fills `to` with random bytes that are fit for secrets. */
     void (*random)(struct netd_env *, void *to, size_t len);
-    /* Resident, and this process's own: without its code and the buckets' read caches. */
+    /* Returns the process's resident memory, or 0 if unknown. Shared pages, such as its code and
+     * the buckets' read caches, don't count. */
     uint64_t (*memory_bytes)(struct netd_env *);
 };
 

@@ -8,7 +8,7 @@
 
 struct endpoint {
     char host[ENDPOINT_HOST_LEN]; /* a name, or an IP without brackets */
-    uint16_t port;                /* 0: there is none */
+    uint16_t port;                /* 0 means no endpoint */
 };
 
 /* A zeroed struct has no endpoints. */

@@ -39,7 +39,7 @@ struct asking {
     struct buf why;
     bool is_answered;    /* a node of the cluster has replied in this round */
     uint64_t empty_node; /* the field of that name in the last reply */
-    bool is_member;      /* that reply has a bucket_count, which a waiting node doesn't send */
+    bool is_member;      /* The last reply had a bucket_count, which no waiting node sends. */
 };
 
 static enum outcome ask_all(struct asking *asking);

@@ -140,7 +140,8 @@ static enum err read_text(struct opener *opener, enum opener_file which, const c
     }
     struct stat file;
     bool regular = fstat(fd, &file) == 0 && S_ISREG(file.st_mode);
-    bool closed = !is_secret || (file.st_mode & 027) == 0; /* as for network.password_file */
+    /* A key file's mode has the same rule as that of network.password_file. */
+    bool closed = !is_secret || (file.st_mode & 027) == 0;
     ssize_t len = 0;
     while (regular && closed && text->len <= FILE_BYTES_MAX &&
            (len = read(fd, buf_reserve(text, 65536), 65536)) > 0)

@@ -1,5 +1,5 @@
-/* A certificate and its key, as the files of network.tls_cert_file and network.tls_key_file have
- * them. netd and the console serve with them, and a node's start checks them. */
+/* Loads and checks the certificate and the key of network.tls_cert_file and network.tls_key_file,
+ * and notices when these files change. netd and the console serve TLS with them. */
 #pragma once
 
 #include <openssl/x509.h>
@@ -7,12 +7,12 @@
 #include "common/opener.h"
 
 struct certificate {
-    /* In plain PEM, whatever the files look like, each with a 0 at its end. */
+    /* Both texts are plain, NUL-terminated PEM, whatever else the files contain. */
     struct buf chain_text, key_text;
-    X509 *own;
-    STACK_OF(X509) * chain; /* the CAs' certificates, its issuer first; may be empty */
+    X509 *own;              /* the server's certificate */
+    STACK_OF(X509) * chain; /* the CAs' certificates, the issuer of `own` first; may be empty */
     EVP_PKEY *key;
-    uint64_t begins_s, expires_s; /* since 1970 */
+    uint64_t begins_s, expires_s; /* the validity period, in Unix time */
 };
 
 /* The status of both files at the last check. It is zeroed before the first. */

@@ -105,8 +105,8 @@ static SSL_CTX *new_context(const struct certificate *certificate)
     ERR_clear_error();
     SSL_CTX *context = SSL_CTX_new(TLS_server_method());
     ASSERT(context != NULL);
-    /* By default one SSL_read goes on while records without data come: a client that sends many of
-     * them holds up all others. */
+    /* SSL_read by default keeps reading while records without data arrive, so a client that sends
+     * many of them would hold up all others. */
     SSL_CTX_clear_mode(context, SSL_MODE_AUTO_RETRY);
     /* An idle connection gives its buffers back. Output may move and grow between two writes. */
     SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE |
@@ -267,7 +267,7 @@ static ssize_t failed(SSL *tls, int result, int waits_for)
         return 0;
     errno = why == waits_for ? EAGAIN : EPROTO;
     if (why != waits_for)
-        SSL_set_quiet_shutdown(tls, 1); /* after an error nothing may be sent */
+        SSL_set_quiet_shutdown(tls, 1); /* Nothing may be sent after an error. */
     return -1;
 }
 

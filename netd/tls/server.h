@@ -1,5 +1,6 @@
-/* TLS for clients. This folder alone knows OpenSSL, and how it must be used so that one client
- * can't hold up the others. */
+/* TLS for client connections, with a certificate that is reloaded when its files change. The module
+ * wraps OpenSSL so that one client can't hold up the others: no call blocks, and a read takes at
+ * most one record. */
 #pragma once
 
 #include <openssl/types.h>
@@ -14,18 +15,18 @@
 #define TLS_RECORD_BYTES 16384u
 
 struct tls_server {
-    SSL_CTX *context; /* NULL: no certificate, or none that can be served */
-    uint64_t begins_s, expires_s;
-    struct opener *opener; /* set when the sandbox is entered */
-    bool tries_again;      /* the files couldn't be opened just now */
+    SSL_CTX *context;             /* NULL: no certificate, or none that can be served */
+    uint64_t begins_s, expires_s; /* the served certificate's validity, in Unix time */
+    struct opener *opener;        /* set when the sandbox is entered */
+    bool tries_again; /* Opening the files has failed for now, so the next check retries. */
     struct certificate_look look;
-    uint64_t look_at_ms;
-    struct buf wrong; /* what is wrong with the files, or empty */
+    uint64_t look_at_ms; /* when the files are next checked for changes */
+    struct buf wrong;    /* what is wrong with the files, or empty */
 };
 
 enum tls_state {
     TLS_FINE,     /* also where no certificate is configured */
-    TLS_STALE,    /* the files can't be served, and the last good certificate is */
+    TLS_STALE,    /* the files are unusable, so the last good certificate is served */
     TLS_UNSERVED, /* nobody can connect with TLS */
 };
 
@@ -34,8 +35,8 @@ enum tls_state {
 void tls_server_tick(struct tls_server *server, const struct config *config, const struct log *log,
                      uint64_t now_ms);
 void tls_server_release(struct tls_server *server);
-/* *ret_why: a sentence that names the file, valid until the next tick; empty if all is fine. An
- * expired certificate is served: see expires_s. */
+/* Sets *ret_why to a sentence that names the faulty file, valid until the next tick, or empty with
+ * TLS_FINE. An expired certificate is still served: see expires_s. */
 enum tls_state tls_server_get_state(const struct tls_server *server, struct span *ret_why);
 
 /* Wraps a socket whose first byte is still unread. The connection never blocks if the socket
@@ -51,7 +52,7 @@ ssize_t tls_read(SSL *tls, void *to, size_t room);
 ssize_t tls_write(SSL *tls, const void *from, size_t len);
 /* Returns the number of all received bytes, also of those that carry no data. */
 uint64_t tls_received(const SSL *tls);
-/* Tells the client that nothing more comes. */
+/* Sends close_notify, unless the connection has failed. */
 void tls_end(SSL *tls);
 /* Accepts NULL. */
 void tls_free(SSL *tls);

@@ -9,13 +9,13 @@
 /* The table has no pointers, because a core may have no data that the loader writes to. */
 static const struct equivalent_commands {
     char doing[24];
-    char denied[NAMES_MAX][12]; /* If all of these are denied, */
-    char others[NAMES_MAX][12]; /* these should be denied too. */
+    char denied[NAMES_MAX][12]; /* A user who is denied all of these commands */
+    char others[NAMES_MAX][12]; /* should be denied these too. */
     bool by_name;               /* The set counts only if a rule names a denied command. */
 } all_sets[] = {
     {"append", {"xadd"}, {"eappend", "emappend"}, true},
     {"append", {"eappend"}, {"xadd", "emappend"}, true},
-    /* This set also counts if no rule names them: in Redis, +@pubsub reads no stream. */
+    /* Reading counts even if no rule names its commands: in Redis, +@pubsub reads no stream. */
     {"read events",
      {"xrange", "xrevrange", "xread"},
      {"eget", "escan", "epscan", "efind", "esub", "epsub"},

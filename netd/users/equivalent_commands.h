@@ -1,6 +1,6 @@
-/* Commands that do the same under another name. Rules that were written for Redis deny one and
- * leave the other allowed: `+@stream -xadd` can still EAPPEND. Rules mean what they say, so this
- * only warns, and not of a command that a rule allows by its name. Pure. */
+/* Warns of ACL rules that deny a command, but allow another that does the same. Rules written for
+ * Redis do that: `+@stream -xadd` can still EAPPEND. The rules keep their meaning, and a command
+ * that a rule allows by its name gets no warning. Pure. */
 #pragma once
 
 #include "netd/users/users.h"

@@ -1,5 +1,5 @@
 /* Names that ACL files of Redis and Valkey may have. Where SierraDB lacks the command, a rule with
- * its name has no effect; any other name is a typo, and an error. Any case. Pure. */
+ * its name has no effect; any other name is a typo, and an error. Case is ignored. Pure. */
 #pragma once
 
 #include "common/bytes.h"

@@ -1,5 +1,5 @@
-/* Decides which refused logins and commands are logged: one a minute for each user, address and
- * kind, with the number of all. The module is pure. */
+/* Limits the logging of refused logins and commands to one line a minute for each user, address and
+ * kind. The first refusal is logged at once, and its repetitions later, as a count. Pure. */
 #pragma once
 
 #include "common/bytes.h"
@@ -9,10 +9,10 @@
 #define REFUSAL_MINUTE_MS 60000u
 
 struct refusal {
-    char user[64], address[64]; /* address: "" in a free place */
-    bool login;
-    char what[64]; /* the first one's command, or why */
-    uint64_t since_ms, count;
+    char user[64], address[64]; /* An empty address marks a free entry. */
+    bool login;                 /* the kind: a login, or else a command */
+    char what[64];              /* the first refused command; empty for a login */
+    uint64_t since_ms, count;   /* when the entry was last logged, and the repetitions since */
 };
 
 struct refusals {

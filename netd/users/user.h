@@ -20,15 +20,16 @@ struct key_pattern {
 };
 
 struct user {
-    uint32_t holders;
+    uint32_t holders; /* the reference count */
     char name[USER_NAME_LEN_MAX + 1];
     bool on;
-    bool nopass;   /* any password is right */
-    bool all_keys; /* patterns don't count */
-    bool may_all;  /* all keys and commands: nothing needs to be checked */
-    uint64_t acts[ACTS_MAX / 64];
-    uint64_t named[ACTS_MAX / 64]; /* the last rule for it had its name, not a category */
-    struct buf rules;              /* of commands, as ACL LIST shows them */
+    bool nopass;                  /* any password is right */
+    bool all_keys;                /* all keys are allowed, whatever the patterns say */
+    bool may_all;                 /* all keys and commands: nothing needs to be checked */
+    uint64_t acts[ACTS_MAX / 64]; /* a bit for each allowed act */
+    /* a bit for each act whose last rule had its name, not a category */
+    uint64_t named[ACTS_MAX / 64];
+    struct buf rules; /* the rules for commands, as ACL LIST shows them */
     uint32_t password_count, pattern_count;
     uint8_t passwords[USER_PASSWORDS_MAX][PASSWORD_HASH_LEN];
     struct key_pattern patterns[USER_PATTERNS_MAX];
@@ -43,11 +44,11 @@ void user_release(struct user *user);
 /* Applies one word of a rule. If it returns false, *error says what is wrong, and never quotes a
  * password. */
 bool user_apply(struct user *user, const struct acts *acts, struct span word, struct buf *error);
-/* Call it after the last word. */
+/* Computes may_all. Call it after the last word. */
 void user_finish(struct user *user, const struct acts *acts);
 
 /* Whether the user is enabled, and this is its password. A NULL user fails, but takes as long.
- * *ret_mark tells this password from the user's others, and is 0 if it matched none. */
+ * *ret_mark becomes a fingerprint of the password for user_keeps, or 0 if it matched none. */
 bool user_logs_in(const struct user *user, struct span password, uint64_t *ret_mark);
 /* Whether a connection that logged in as `before`, with this mark, may go on as `now`: neither a
  * permission nor its password is lost. `now` is NULL if the user is gone. */

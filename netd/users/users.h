@@ -12,7 +12,7 @@
 
 struct users {
     uint32_t count;
-    struct user **list; /* by name; `default` is always there */
+    struct user **list; /* sorted by name; always includes `default` */
 };
 
 /* Returns NULL if a line is wrong. *error then says which and why, without any password. If no line

@@ -244,7 +244,7 @@ static enum handled take_turn(const struct build *build)
         (exec->keys.list.len > 0 ||
          (commit->ack_count > 0 && !uuid_equal(&build->acked_key, &request->append.partition_key)));
     const bool has_steps = may_take_two_phases || exec->append_count == 0 || build->has_conditions;
-    /* This request is in flight already, but isn't marked as deciding yet. */
+    /* The 1 is this request, which is in flight already, but isn't marked as deciding yet. */
     if (has_steps && replies->in_flight[CLASS_APPEND] - 1 > replies->deciding[CLASS_APPEND])
         return HANDLED_STALL;
     for (size_t i = 0; replies->commit_keys.count > 0 && i < key_count(exec); i++) {

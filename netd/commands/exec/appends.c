@@ -258,7 +258,8 @@ static void on_outcome(void *ctx, const struct transaction_outcome *outcome)
 static bool take_parts(struct exec *exec, const struct msg_append_reply *parts)
 {
     struct request *request = exec->request;
-    struct span *left = calloc(exec_member_count(exec), sizeof *left); /* by key */
+    /* the unread events of each partition key's reply */
+    struct span *left = calloc(exec_member_count(exec), sizeof *left);
     ASSERT(left != NULL);
     bool whole = true;
     for (uint32_t i = 0; i < exec->append_count && whole; i++) {

@@ -33,10 +33,10 @@ static void on_answer(struct call *call, const struct msg *reply);
 static void on_all(struct request *request);
 static void print_no_group(const struct group_work *work, struct buf *out);
 
-/* The places of one question. */
+/* The places that go to a bucket in one request. */
 struct chunk {
     uint32_t bucket;
-    size_t at, len; /* in work->packed */
+    size_t at, len; /* a byte range of work->packed */
 };
 
 enum handled group_start(struct request *request, struct args *args, group_starter *start)
