@@ -1,10 +1,10 @@
-/* The time of day. It may jump. A bucket's core asks its env instead. */
+/* Reads the system's clocks. A bucket's core asks its env instead. */
 #pragma once
 
 #include <stdint.h>
 #include <time.h>
 
-/* Since the epoch. */
+/* The wall clock counts from the Unix epoch, and may jump in either direction. */
 static inline uint64_t clock_wall_ns(void)
 {
     struct timespec now;
@@ -19,7 +19,7 @@ static inline uint64_t clock_wall_ms(void)
     return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
-/* The clock of all processes of this machine, which never jumps. */
+/* The monotonic clock never jumps, and is the same in all processes of this machine. */
 static inline uint64_t clock_monotonic_ms(void)
 {
     struct timespec now;

@@ -1,12 +1,13 @@
-/* The tags of an event, or of an item of a query: one text, with commas between the tags. An empty
- * text has none. Pure. */
+/* Validates and splits the tags of an event, or of a query's item. They are one comma-separated
+ * string, which is empty if there are none. A tag is 1 to TAG_LEN_MAX bytes of UTF-8, without
+ * control characters or a space at either end. Pure. */
 #pragma once
 
 #include "common/buf.h"
 #include "common/bytes.h"
 #include "common/limits.h"
 
-/* The longest valid text. */
+/* The length of the longest valid string of tags. */
 #define EVENT_TAGS_BYTES_MAX (EVENT_TAGS_MAX * (TAG_LEN_MAX + 1) - 1)
 
 /* Whether each tag is valid, and there are at most EVENT_TAGS_MAX. If so it counts them; otherwise

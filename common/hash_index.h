@@ -1,5 +1,6 @@
-/* A hash table of entries that their owners embed. Several entries may have one key. Adding and
- * removing take constant time, and the table shrinks with its content. Pure. */
+/* An intrusive hash table: callers embed the entries, which must not move while they are in it.
+ * Several entries may have the same key. Adding and removing take amortised constant time, and the
+ * table shrinks with its content. Pure. */
 #pragma once
 
 #include <stddef.h>
@@ -10,21 +11,21 @@ struct hash_entry {
     uint64_t key;
 };
 
-/* Zeroed is empty, and an empty one holds no memory. */
+/* A zeroed index is empty. Removing the last entry frees its memory. */
 struct hash_index {
     struct hash_entry **cells;
     size_t cell_count, count;
-    uint64_t seed; /* random where clients choose the keys; set while it is empty */
+    uint64_t seed; /* must be random if clients choose the keys; set it before the first add */
 };
 
 void hash_index_add(struct hash_index *index, struct hash_entry *entry, uint64_t key);
 void hash_index_remove(struct hash_index *index, struct hash_entry *entry);
-/* The entries with one key, in no order. NULL: there is no further one. */
+/* Iterate over the entries with one key, in no particular order. Both return NULL at the end. */
 struct hash_entry *hash_index_first(const struct hash_index *index, uint64_t key);
 struct hash_entry *hash_index_next(const struct hash_entry *entry);
-/* Goes through all entries; `after` begins as NULL. NULL: there is no further one. */
+/* Iterates over all entries, starting with `after` = NULL. Returns NULL at the end. */
 struct hash_entry *hash_index_each(const struct hash_index *index, const struct hash_entry *after);
-/* So many entries are about to be added to an empty one. */
+/* Sizes the table for `count` entries in total, so that adding them needs no rehashing. */
 void hash_index_reserve(struct hash_index *index, size_t count);
-/* Leaves it empty, and touches no entry. */
+/* Frees the table, and leaves the index empty. It doesn't access the entries. */
 void hash_index_release(struct hash_index *index);

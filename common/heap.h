@@ -1,7 +1,7 @@
-/* How a process that handles large events uses malloc. */
+/* Tunes malloc for a process that handles large events. */
 #pragma once
 
-/* Free memory up to this much may stay with the heap. */
+/* malloc may keep this much free memory at the top of the heap. */
 #define HEAP_SPARE_BYTES (16U << 20)
 
 /* Small buffers reuse the heap's pages, and large ones go back to Linux when they are freed. Left

@@ -1,13 +1,13 @@
-/* Any bytes as a value of JSON. Pure. */
+/* Quotes bytes as JSON values, and decodes the escapes of JSON strings. Pure. */
 #pragma once
 
 #include "common/buf.h"
 
-/* Appends the text as a string that no terminal can take for an order. False: it isn't UTF-8, and
- * nothing was appended. */
+/* Appends the text as a JSON string. All control characters are escaped, so the result is safe to
+ * print on a terminal. Returns false, and appends nothing, if the text isn't UTF-8. */
 bool json_text_quote(struct span text, struct buf *out);
-/* The same, or {"hex":"ff00"} where it isn't UTF-8. */
+/* Like json_text_quote, but writes bytes that aren't UTF-8 as an object: {"hex":"ff00"}. */
 void json_text_quote_any(struct span bytes, struct buf *out);
-/* Appends the text with its JSON escapes replaced. False: some are invalid, and stay as they are.
- */
+/* Appends the text with its JSON escapes decoded. Invalid escapes are copied unchanged, and make
+ * the result false. */
 bool json_text_unescape(struct span text, struct buf *out);

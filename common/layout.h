@@ -7,7 +7,7 @@
 
 #define LAYOUT_LOG_FILE "data.evts"
 
-/* The texts are values, so that a call can stand in an argument. */
+/* Paths are returned by value, so `layout_path(...).text` can be passed as an argument. */
 struct layout_path {
     char text[4200]; /* a directory of any length that Linux takes, and a name */
 };
@@ -16,12 +16,12 @@ struct layout_name {
     char text[96];
 };
 
-/* ROOT/NAME */
+/* Returns ROOT/NAME, or an empty path if that is too long. */
 static inline struct layout_path layout_path(const char *root, const char *name)
 {
     struct layout_path path;
     if (snprintf(path.text, sizeof path.text, "%s/%s", root, name) >= (int)sizeof path.text)
-        path.text[0] = '\0'; /* which names no file */
+        path.text[0] = '\0'; /* a truncated path could name the wrong file */
     return path;
 }
 

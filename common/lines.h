@@ -1,10 +1,10 @@
-/* Lines of a text file, however an editor has saved it. Pure. */
+/* Splits a text file into lines, which may end with LF, CRLF or CR. Pure. */
 #pragma once
 
 #include "common/bytes.h"
 
-/* Takes the first line off a text that isn't empty. It ends with LF, CRLF or CR, and is returned
- * without that, and without the byte order mark that Windows' editors begin a file with: files may
+/* Removes the first line from `text`, which must not be empty, and returns it without its ending. A
+ * UTF-8 byte order mark is dropped at the start of any line, because files from Windows editors may
  * have been concatenated. */
 static inline struct span lines_take(struct span *text)
 {

@@ -17,13 +17,13 @@ struct merge {
 };
 
 void merge_release(struct merge *merge);
-/* Without sources again; it keeps its memory. */
+/* Removes all sources, but keeps the memory. */
 static inline void merge_clear(struct merge *merge)
 {
     merge->heap.len = 0;
 }
 void merge_add(struct merge *merge, uint32_t source, uint64_t key);
-/* The first source has moved on to this key, or has ended. */
+/* Gives the first source a new key after it has advanced. The merge must not be empty. */
 void merge_move_first(struct merge *merge, uint64_t key);
 void merge_remove_first(struct merge *merge);
 
@@ -32,13 +32,14 @@ static inline uint32_t merge_count(const struct merge *merge)
     return (uint32_t)BUF_COUNT(struct merge_entry, &merge->heap);
 }
 
-/* For merging backwards: the key of a value, and the value of a key. */
+/* Maps a value to its key, so that with `reverse` the highest value comes first. The same call maps
+ * a key back to its value. */
 static inline uint64_t merge_key(uint64_t value, bool reverse)
 {
     return reverse ? ~value : value;
 }
 
-/* NULL: no source is left. Valid until the merge changes. */
+/* Returns the entry with the lowest key, or NULL if none is left. Valid until the merge changes. */
 static inline const struct merge_entry *merge_first(const struct merge *merge)
 {
     return merge->heap.len > 0 ? BUF_ITEMS(const struct merge_entry, &merge->heap) : NULL;

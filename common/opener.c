@@ -113,7 +113,7 @@ bool opener_error_passes(int error)
 static void *serve(void *ctx)
 {
     struct serving *serving = ctx;
-    pthread_setname_np(pthread_self(), "opener"); /* for `top -H` */
+    pthread_setname_np(pthread_self(), "opener"); /* the name that `top -H` shows */
     for (;;) {
         uint8_t file;
         ssize_t len = recv(serving->fd, &file, 1, 0);
@@ -152,7 +152,7 @@ static void send_reply(int to, int fd, int error)
         message.msg_controllen = sizeof control.bytes;
     }
     if (sendmsg(to, &message, MSG_DONTWAIT | MSG_NOSIGNAL) < 0 && fd >= 0)
-        send_reply(to, -1, ENOMEM); /* too many descriptors are on their way */
+        send_reply(to, -1, ENOMEM); /* too many descriptors are in flight */
 }
 
 static int receive_reply(struct opener *opener, int wait_ms)
@@ -170,6 +170,6 @@ static int receive_reply(struct opener *opener, int wait_ms)
         return -1;
     if (control.head.cmsg_len == CMSG_LEN(sizeof fd))
         memcpy(&fd, control.bytes + CMSG_LEN(0), sizeof fd);
-    errno = error != 0 ? error : EMFILE; /* Linux drops a descriptor that has no place here */
+    errno = error != 0 ? error : EMFILE; /* Linux drops a descriptor beyond the process's limit */
     return fd;
 }

@@ -1,7 +1,8 @@
-/* Files that an operator replaces while the node runs, opened for a sandboxed process by its
- * supervisor. A Landlock rule is about an inode, so it is lost when the file's directory is
- * replaced, as Kubernetes does at each renewal. The supervisor opens the configured path anew each
- * time, and nothing else: the process needs no access to any directory. */
+/* Lets a sandboxed process read files that an operator replaces while the node runs, such as
+ * certificates. A Landlock rule applies to an inode, so it is lost when the file's directory is
+ * replaced, as Kubernetes does at each renewal. So the supervisor opens the configured path for
+ * each request, and passes the descriptor over a socket. A request is only an enum opener_file, so
+ * the process can't name another path, and needs no access to any directory. */
 #pragma once
 
 #include "common/config.h"
@@ -18,12 +19,12 @@ enum opener_file {
     OPENER_FILES
 };
 
-/* What a process may ask for. NULL or "": not this file. */
+/* The files that a process may request. A file whose path is NULL or "" isn't available. */
 struct opener_paths {
     const char *of[OPENER_FILES];
 };
 
-/* The side of the sandboxed process. For one thread. */
+/* The sandboxed process's end of the socket. It isn't thread-safe. */
 struct opener {
     int fd;
     bool is_late; /* the reply to the last request is still to come */
@@ -31,16 +32,18 @@ struct opener {
 
 struct opener_paths opener_paths_of(const struct config *config, bool with_users);
 struct opener_paths opener_paths_of_archive(const struct config *config);
-/* The variable that names OPENER_ARCHIVE_TOKEN. NULL: the provider of credentials takes no token.
- */
+/* Returns the name of the environment variable with the path of OPENER_ARCHIVE_TOKEN, or NULL if
+ * the credentials provider takes no token. */
 const char *opener_token_variable(const struct config *config);
-/* Starts a thread that answers one process, so that a file system that hangs doesn't stop the
- * supervisor. Returns that process's socket; the thread ends when it is closed everywhere. -1:
- * errno says why, and is 0 if there are no paths. The paths must outlive the thread. */
+/* Starts a thread that serves one process, so that a hanging file system doesn't block the
+ * supervisor. Returns the socket for that process; the thread exits when all its copies are closed.
+ * Otherwise returns -1 and sets errno, to 0 if there are no paths. The strings must outlive the
+ * thread. */
 int opener_start(const struct opener_paths *paths);
 
-/* As open() for reading, which doesn't wait for a FIFO. opener: NULL opens the path here. Waits a
- * second at most, and not at all while the supervisor is late: then errno is EAGAIN. */
+/* Opens a file read-only, without blocking on a FIFO. Returns a descriptor, or -1 with errno.
+ * `path` is used only if `opener` is NULL, and is then opened directly. Fails with EAGAIN after a
+ * second without a reply, or at once while an earlier reply is outstanding. */
 int opener_open(struct opener *opener, enum opener_file file, const char *path);
-/* This errno of opener_open says nothing about the file: try again, even if it doesn't change. */
+/* Whether an errno of opener_open is transient. If so, retry even if the file hasn't changed. */
 bool opener_error_passes(int error);

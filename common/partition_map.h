@@ -1,4 +1,4 @@
-/* Which bucket holds which partition. Pure.
+/* Maps partitions to buckets, round-robin. Pure.
  *
  * A bucket numbers its own partitions in ascending order, from 0: these are its slots. With twice
  * as many buckets, the partitions of bucket b are in b and b + bucket_count. tests/tidy.py refuses
@@ -34,7 +34,7 @@ static inline uint32_t slot_count(uint32_t bucket, uint32_t bucket_count, uint32
     return bucket >= partition_count ? 0 : ((partition_count - bucket - 1) / bucket_count) + 1;
 }
 
-/* No bucket has more. */
+/* An upper bound of slot_count over all buckets. */
 static inline uint32_t slot_count_bound(uint32_t bucket_count, uint32_t partition_count)
 {
     return (partition_count / bucket_count) + 1;

@@ -14,8 +14,8 @@ static void find_certificates(void);
 
 __attribute__((constructor)) void portable_start(void)
 {
-    /* These lookup services are built into the C library, whereas nsswitch.conf and openssl.cnf may
-     * name modules. */
+    /* Use only the lookup services that are built into the C library. nsswitch.conf and openssl.cnf
+     * are ignored, because they may name modules to load. */
     ASSERT(__nss_configure_lookup("hosts", "files dns") == 0);
     ASSERT(__nss_configure_lookup("passwd", "files") == 0);
     ASSERT(__nss_configure_lookup("services", "files") == 0);
@@ -23,7 +23,7 @@ __attribute__((constructor)) void portable_start(void)
     find_certificates();
 }
 
-/* OpenSSL by itself knows only the directory of the Debian that has built it. */
+/* OpenSSL's default is the directory of the Debian system that it was built on. */
 static void find_certificates(void)
 {
     static const char *const bundles[] = {

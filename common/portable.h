@@ -1,5 +1,8 @@
-/* What the statically linked programs of the tarball need on any Linux. Nothing calls it: a program
- * that is linked with --undefined=portable_start runs it before main, and others don't have it. */
+/* Lets the tarball's statically linked programs run on any Linux: it keeps them from loading the
+ * host's NSS and OpenSSL modules, and finds the host's CA certificates.
+ *
+ * Nothing calls portable_start. A program that is linked with --undefined=portable_start runs it
+ * before main, and other programs don't contain it. */
 #pragma once
 
 void portable_start(void);

@@ -1,8 +1,9 @@
 /* Positions: one order over the events of all buckets (docs/guides/order.md). Pure.
  *
- * A position is about the nanoseconds since 1970 at which a node received the append. The numbers
- * are cut into ticks, and each bucket owns a lane in every tick, so no two buckets choose the same
- * one. Events that were stored without a position have a computed one below POSITION_FLOOR. */
+ * A position is roughly the time at which a node received the append, in nanoseconds since 1970.
+ * The numbers are divided into *ticks* of POSITION_TICK. Each bucket owns a range in every tick,
+ * its *lane*, so no two buckets choose the same position. An *old* event is one that was stored
+ * without a position. It has a computed one, below POSITION_FLOOR. */
 #pragma once
 
 #include <stdbool.h>
@@ -13,14 +14,15 @@
 #define POSITION_TICK 4096u
 /* Stored positions begin here, in 1974. */
 #define POSITION_FLOOR (UINT64_C(1) << 57)
-/* Behind all computed positions, and before all stored ones: the end of a store without these. */
+/* The end of a store with only old events: above all computed positions, and below stored ones. */
 #define POSITION_OLD_END (POSITION_FLOOR - 1)
 /* The lowest computed position. Its id's first part is above every id of a consumer group. */
 #define POSITION_OLD_FIRST (UINT64_C(1) << 40)
 #define POSITION_MAX       ((uint64_t)INT64_MAX)
 /* A position's id in Redis's commands is <position / this>-<position % this>. */
 #define POSITIONS_PER_MS UINT64_C(1000000)
-/* A bound in the log lies so far above the promise that needs it; further in a quiet bucket. */
+/* A *bound* is a log entry that makes durable a promise to store no further event up to some
+ * position. It is written this far ahead, so that it covers the next promises too. */
 #define POSITION_BOUND_AHEAD       (250 * POSITIONS_PER_MS)
 #define POSITION_BOUND_AHEAD_QUIET (1000 * POSITIONS_PER_MS)
 
@@ -41,8 +43,8 @@ static inline struct lane position_lane(uint32_t bucket, uint32_t bucket_count)
     return lane;
 }
 
-/* Where a transaction of `count` events begins: the lane's first number from `least` on at which
- * they all fit, or the start of a whole lane if they are more than a lane holds. */
+/* Returns the first position for a transaction of `count` events: the lane's first number from
+ * `least` on at which they all fit. If they exceed a lane's width, they begin at a lane's start. */
 static inline uint64_t position_place(struct lane lane, uint64_t least, uint64_t count)
 {
     uint64_t from = max_u64(least, POSITION_FLOOR);
@@ -59,7 +61,7 @@ static inline uint64_t position_in_transaction(struct lane lane, uint64_t first,
     return first + index;
 }
 
-/* Of an event that stores none. */
+/* Computes the position of an old event. */
 static inline uint64_t position_of_old(uint64_t partition, uint64_t sequence)
 {
     return POSITION_OLD_FIRST + (sequence << 16) + partition;
@@ -75,15 +77,15 @@ static inline uint32_t position_old_partition(uint64_t position)
     return (uint16_t)position;
 }
 
-/* In a partition with millions of such events, their positions look like Unix milliseconds, but few
- * times end in the number of a partition. A checkpoint may lie one below a position, or two above.
- */
+/* Whether the number may be an old event's position, or a checkpoint from one below it to two
+ * above. With millions of old events in a partition, their positions look like Unix milliseconds,
+ * but few times have a valid partition in their low 16 bits. */
 static inline bool position_may_be_old(uint64_t number, uint32_t partition_count)
 {
     return position_old_partition(number + 1) <= partition_count + 2;
 }
 
-/* stored: 0 if the event has none. */
+/* Returns any event's position. `stored` is 0 for an old event. */
 static inline uint64_t position_of(uint64_t stored, uint64_t partition, uint64_t sequence)
 {
     return stored != 0 ? stored : position_of_old(partition, sequence);

@@ -1,4 +1,4 @@
-/* What the machine lets this process have. Limits of memory and of open files follow from it. */
+/* Finds how much memory and how many open files the system allows this process. */
 #pragma once
 
 #include <stdbool.h>
@@ -12,11 +12,12 @@ struct memory {
     uint64_t available_bytes; /* free now, or page cache that the kernel can take back */
 };
 
-/* The machine's, or that of this process's cgroups where it is less. */
+/* Returns the machine's memory, lowered to the limits of this process's cgroups. */
 struct memory resources_memory(void);
-/* The part of the cgroups: a file like /proc/self/cgroup, and where they are mounted. */
+/* Lowers *memory to the limits of cgroups, in version 1 or 2. `membership_path` is a file like
+ * /proc/self/cgroup, and `mount` a directory like /sys/fs/cgroup. Unreadable files set no limit. */
 void resources_lower_by_cgroups(struct memory *memory, const char *membership_path,
                                 const char *mount);
 
-/* The errno says that the system lacks descriptors or memory, and nothing about a file. */
+/* Whether an errno means a shortage of descriptors or memory, rather than a problem with a file. */
 bool resources_are_short(int error);

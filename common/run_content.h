@@ -1,4 +1,5 @@
-/* What the sorted runs of a bucket hold: the key runs.content. */
+/* The setting runs.content, which decides whether a bucket has sorted runs, and whether they hold
+ * copies of events or only their addresses in the log. */
 #pragma once
 
 #include <stdbool.h>
@@ -9,7 +10,7 @@
 
 enum run_content { RUN_CONTENT_NONE, RUN_CONTENT_ADDRESSES, RUN_CONTENT_EVENTS, RUN_CONTENT_AUTO };
 
-/* False: it is none of the key's words. */
+/* Returns false if the word isn't a value of the setting. */
 static inline bool run_content_parse(const char *word, enum run_content *ret_content)
 {
     static const char *const words[] = {"none", "addresses", "events", "auto"};
@@ -22,7 +23,8 @@ static inline bool run_content_parse(const char *word, enum run_content *ret_con
     return false;
 }
 
-/* What the key says, as far as the data's format allows it. */
+/* Returns the effective content in a store of this data format. "events" and "auto" both mean
+ * events from DATA_FORMAT_RUNS on, and addresses below it. */
 static inline enum run_content run_content_in(enum run_content wanted, uint64_t format)
 {
     if (wanted < RUN_CONTENT_EVENTS)

@@ -74,11 +74,11 @@ struct ruleset {
 
 struct sandbox {
     long version;  /* Landlock's version; below 1 without Landlock */
-    int ruleset;   /* -1: there is none */
-    uint64_t fs;   /* all that it can forbid */
-    bool internet; /* sockets of TCP and UDP */
-    bool netlink;  /* the interfaces' addresses: names are resolved, and mDNS */
-    bool is_guest; /* some files are another user's: there, root needs its capability */
+    int ruleset;   /* the ruleset's descriptor, or -1 */
+    uint64_t fs;   /* the file access rights that this version can deny */
+    bool internet; /* allows TCP and UDP sockets */
+    bool netlink;  /* allows listing the interfaces' addresses, for name resolution and mDNS */
+    bool is_guest; /* another user owns some files, so root keeps CAP_DAC_OVERRIDE */
 };
 
 struct filter {
@@ -274,7 +274,8 @@ static void allow_target_of(struct sandbox *sandbox, const char *link)
     }
     allow(sandbox, link, LANDLOCK_ACCESS_FS_READ_FILE);
     strrchr(path, '/')[1] = '\0';
-    if (realpath(path, folder) != NULL && strcmp(folder, "/") != 0) /* that would be everything */
+    /* A rule for the root would make every file readable. */
+    if (realpath(path, folder) != NULL && strcmp(folder, "/") != 0)
         allow(sandbox, folder, LANDLOCK_ACCESS_FS_READ_FILE);
 }
 

@@ -1,28 +1,32 @@
-/* A process gives up for good what it doesn't need, so that a fault in it doesn't give away the
- * node: capabilities, files, sockets, other processes, and some 25 system calls. What the kernel
- * doesn't know is left out, and the rest holds.
+/* Sandboxes a process irreversibly, so that a flaw in it doesn't compromise the node. The process
+ * drops its capabilities, Landlock restricts its files, and seccomp denies unneeded socket families
+ * and some 25 system calls. A mechanism that the kernel lacks is skipped, and the others still
+ * apply.
  *
- * Call one of these before the first thread begins: Linux lets each thread give up its own rights,
- * and those that it starts inherit that. Files that are open stay open. */
+ * Call a sandbox_enter_ function before starting any thread: it restricts only the calling thread
+ * and those that it starts later. Files that are already open stay usable. */
 #pragma once
 
 #include "common/config.h"
 #include "common/log.h"
 
-/* Its bucket's directory, which must exist. With Landlock's first version, all files. */
+/* Allows the bucket's directory, which must exist, and Unix sockets in run_dir, but no network.
+ * With version 1 of Landlock, files aren't restricted. */
 void sandbox_enter_bucketd(const struct config *config, uint64_t bucket, const struct log *log);
-/* TCP, and names of other machines. Certificates and users come from common/opener.h. */
+/* Allows TCP, UDP and name resolution, reading run_dir, and creating sockets there. Certificates
+ * and the users file come through common/opener.h. */
 void sandbox_enter_netd(const struct config *config, const struct log *log);
-/* TCP. */
+/* Allows TCP and UDP, but none of the node's files. */
 void sandbox_enter_webd(const struct config *config, const struct log *log);
-/* TCP and names as for netd, or else the archive's directory, which must exist. It may read
- * `readable` and write `writable`; either may be NULL. */
+/* Allows the network and name resolution for S3, or else the archive's directory, which must exist.
+ * The process may also read `readable` and write `writable`; either may be NULL. */
 void sandbox_enter_archived(const struct config *config, const char *readable, const char *writable,
                             const struct log *log);
-/* For a process that needs its loop before it can enter: call it before the loop is made. Newer
- * versions of libuv make an io_uring, and what is done through one doesn't pass seccomp. */
+/* A process that creates its event loop before it enters the sandbox must call this first. Newer
+ * versions of libuv would create an io_uring, whose operations bypass seccomp. */
 void sandbox_deny_io_uring(void);
 
-/* What this kernel, or a container's own filter, doesn't have: "Landlock", "seccomp", "Landlock and
- * seccomp", or the same with "Landlock for bucketd"; NULL: nothing is missing. */
+/* Names the mechanisms that the kernel lacks or a container blocks: "Landlock", "seccomp" or
+ * "Landlock and seccomp", with "Landlock for bucketd" if Landlock has only version 1. Returns NULL
+ * if nothing is missing. */
 const char *sandbox_missing(void);

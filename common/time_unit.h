@@ -1,4 +1,5 @@
-/* Tells Unix times from the numbers that count events, and their units from each other. Pure. */
+/* Guesses from a number's size whether it is a Unix time rather than a count of events, and in
+ * which unit. Pure. */
 #pragma once
 
 #include <stdbool.h>
@@ -6,8 +7,8 @@
 
 enum time_unit { TIME_NONE, TIME_S, TIME_MS, TIME_US, TIME_NS };
 
-/* The unit in which this number is a time of the years 2008 to 2096. Numbers that clients write for
- * "no limit", such as 2^31 - 1 and 2 * 10^18, are none. */
+/* Returns the unit in which the number is a time of the years 2008 to 2096, or TIME_NONE. Numbers
+ * that clients write for "no limit", such as 2^31 - 1 and 2 * 10^18, don't count as times. */
 static inline enum time_unit time_unit_of(uint64_t number)
 {
     uint64_t scale = UINT64_C(1000000000);
@@ -20,7 +21,7 @@ static inline enum time_unit time_unit_of(uint64_t number)
     return TIME_NONE;
 }
 
-/* unit: not TIME_NONE, here and below. */
+/* `unit` must not be TIME_NONE, here and in time_unit_to_ms. */
 static inline const char *time_unit_name(enum time_unit unit)
 {
     static const char *const names[] = {[TIME_S] = "seconds",

@@ -4,16 +4,16 @@
 
 #include "common/buf.h"
 
-/* Zeroed but for `fire`, it isn't set. It must not move while it is. */
+/* A timer starts zeroed except for `fire`. It must not move while it is set. */
 struct timer {
-    /* It isn't set any more. It may be freed, or set again for a later time than now_ns.
-     * Only timers_fire calls it. */
+    /* Called only by timers_fire, which has unset the timer. The callback may free it, or set it
+     * again for a time after now_ns. */
     void (*fire)(struct timer *timer, uint64_t now_ns);
     uint64_t at_ns;
-    size_t place; /* in the heap + 1; 0: none */
+    size_t place; /* the index in the heap + 1; 0 if the timer isn't set */
 };
 
-/* Zeroed is empty. */
+/* A zeroed struct has no timers. */
 struct timers {
     struct buf heap; /* struct timer * */
 };
@@ -23,15 +23,15 @@ static inline bool timers_are_set(const struct timers *timers)
     return timers->heap.len > 0;
 }
 
-/* The earliest one; NULL: none is set. */
+/* Returns the earliest timer, or NULL if none is set. */
 static inline struct timer *timers_first(const struct timers *timers)
 {
     return timers_are_set(timers) ? BUF_ITEMS(struct timer *, &timers->heap)[0] : NULL;
 }
 
-/* In place of its earlier time. UINT64_MAX cancels it. */
+/* Sets or reschedules a timer. A time of UINT64_MAX cancels it. */
 void timers_set(struct timers *timers, struct timer *timer, uint64_t at_ns);
-/* Fires those that are due, the earliest first. Returns the next time, or UINT64_MAX. */
+/* Fires the due timers, the earliest first. Returns when the next one is due, or UINT64_MAX. */
 uint64_t timers_fire(struct timers *timers, uint64_t now_ns);
-/* Touches no timer. */
+/* Frees the heap without accessing its timers. */
 void timers_release(struct timers *timers);

@@ -1,16 +1,17 @@
-/* Whether bytes are text. Pure. */
+/* Validates and encodes UTF-8, and escapes bytes for display. Pure. */
 #pragma once
 
 #include "common/buf.h"
 
+/* The check is strict: it rejects overlong forms, surrogates, and code points above U+10FFFF. */
 bool text_is_utf8(struct span text);
-/* How many bytes the control character has that stands here: U+0000 to U+001F, or U+007F to U+009F.
- * 0: there is none. */
+/* Returns the length in bytes of the control character at `at` (U+0000 to U+001F, or U+007F to
+ * U+009F), or 0 if there is none. `at` must be before `end`. */
 unsigned utf8_control_len(const uint8_t *at, const uint8_t *end);
-/* Appends any bytes as text for people: nothing that clients store may give orders to a terminal.
- */
+/* Appends untrusted bytes so that they are safe to print on a terminal. A newline becomes \n, and
+ * other control characters \xNN. If the bytes aren't UTF-8, all beyond ASCII become \xNN too. */
 void utf8_put_visible(struct buf *out, struct span bytes);
-/* 1 to 16 hexadecimal digits, of any case. */
+/* Parses 1 to 16 hexadecimal digits, in either case. */
 bool text_parse_hex(struct span text, uint64_t *ret_value);
-/* Appends a character. Half of one, a surrogate, becomes bytes that aren't valid. */
+/* Appends a code point as UTF-8. A surrogate yields bytes that text_is_utf8 rejects. */
 void utf8_put(struct buf *out, uint32_t character);

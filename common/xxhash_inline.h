@@ -1,6 +1,6 @@
-/* xxhash, compiled into the including file. For the hashes of every append: without the call into
- * the library, and with lengths that are known, they are cheaper. Builds for debugging keep
- * the library, whose code stays fast. */
+/* Inlines xxhash into the including file, for the hashes that every append computes. That saves the
+ * call, and lets the compiler use constant lengths. Unoptimised and sanitizer builds call the
+ * library instead, whose code is still optimised. */
 #pragma once
 
 #if defined(__OPTIMIZE__) && !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)

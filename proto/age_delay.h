@@ -1,4 +1,5 @@
-/* The note of both status commands on trims by age that are late (bucketd/core/write/aging.c). */
+/* The note that `sierradb status` and `sierradb cluster status` print when retention by age lags
+ * behind the wall clock (bucketd/core/write/aging.c). */
 #pragma once
 
 #include <inttypes.h>

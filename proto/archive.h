@@ -1,18 +1,22 @@
-/* How the archive stands, as nodes tell each other and their operators. Pure. */
+/* The state of the archive and of erasures, as nodes report it to each other and to operators. The
+ * functions draw conclusions from a cluster_reply, which has each node's archive_note. Pure.
+ *
+ * To *ship* a bucket is to upload its log, which its leader's node does. A *cut* is a position up
+ * to which the archive can be restored consistently. */
 #pragma once
 
 #include "proto/messages.h"
 
-/* Of one bucket. Nodes exchange these, so a number is never reused. */
+/* The state of one bucket's uploads. Nodes exchange these, so a number is never reused. */
 enum archive_state {
     ARCHIVE_STARTING,
     ARCHIVE_SHIPS,
-    ARCHIVE_FORKED,    /* it ships, but the archive has another history too */
+    ARCHIVE_FORKED,    /* uploads go on, but the archive has another history too */
     ARCHIVE_BLOCKED,   /* the archive ends in another history, so nothing is shipped */
-    ARCHIVE_OTHER_KEY, /* the same, because of archive.key_file */
+    ARCHIVE_OTHER_KEY, /* archive.key_file doesn't match the archive, so nothing is shipped */
 };
 
-/* Why an erasure isn't confirmed yet. */
+/* Why an erasure isn't confirmed in the archive yet. archive_wait_text describes each reason. */
 enum archive_wait {
     ARCHIVE_WAIT_NONE,
     ARCHIVE_WAIT_CHECK,
@@ -26,7 +30,7 @@ enum archive_wait {
     ARCHIVE_WAIT_EXPIRY, /* the storage lists old versions that may have the content */
 };
 
-/* Why a stop can't expect a further cut. Nodes exchange these, too. */
+/* Why a stopping node can't expect a final cut. Nodes exchange these, too. */
 enum stop_obstacle {
     STOP_OBSTACLE_NONE,
     STOP_OBSTACLE_POSITIONS,
@@ -34,6 +38,7 @@ enum stop_obstacle {
     STOP_OBSTACLE_LEADER,
 };
 
+/* Whether the storage already has a generation under archive.url. */
 enum archive_prefix { ARCHIVE_PREFIX_UNKNOWN, ARCHIVE_PREFIX_EMPTY, ARCHIVE_PREFIX_USED };
 
 enum archive_task_kind {
@@ -42,51 +47,55 @@ enum archive_task_kind {
     ARCHIVE_TASK_VERIFY,
     ARCHIVE_TASK_LIST,
     ARCHIVE_TASK_REMOVE,
-    ARCHIVE_TASK_SURVEY, /* of the newest generation, unless one is named; see survey_run */
+    ARCHIVE_TASK_SURVEY, /* surveys the named generation, or else the newest; see survey_run */
 };
 
-/* Who answers at the address of a member. */
+/* The result of probing a member's address. */
 enum presence {
     PRESENCE_SILENT,
     PRESENCE_WAITS,        /* a node with the cluster's secret that waits to join */
     PRESENCE_RUNS,         /* any other node with that secret */
-    PRESENCE_STRANGER,     /* somebody who refuses the secret */
+    PRESENCE_STRANGER,     /* a peer that rejects the secret */
     PRESENCE_EMPTY_MEMBER, /* a member that had no events at its last report */
 };
 
-/* Refusals of reload_req that pass by themselves. */
+/* Temporary refusals of reload_req, which the caller may retry. */
 #define ARCHIVE_STILL_STARTING "this node is still starting"
 #define ARCHIVE_STILL_ASKING   "this node is still asking the other members"
 
 const char *archive_wait_text(uint64_t waits);
-/* This wait doesn't end by itself. */
+/* Whether this enum archive_wait lasts until an operator acts. */
 bool archive_wait_needs_operator(uint64_t waits);
-/* What is wrong in this state, and what to do. NULL: nothing. */
+/* Describes the problem in this enum archive_state, and its remedy. NULL if there is none. */
 const char *archive_state_text(uint64_t state);
 
-/* Zeroed where there is none, as with an older version. */
+/* Each unpacks one record. The result is zeroed if the record is malformed or missing, as from an
+ * older version. */
 struct rec_archive_note archive_note_of(struct span note);
 struct rec_archive_checks archive_checks_of(struct span checks);
 struct rec_archive_stop archive_stop_of(struct span stop);
-/* NULL: there is none. */
+/* Describes an enum stop_obstacle. Returns NULL for STOP_OBSTACLE_NONE and unknown values. */
 const char *archive_stop_obstacle_text(uint64_t obstacle);
-/* A restore has all events that were acknowledged when the stop began. If the store ends with this
- * stop, it also has all that the node's logs have: those up to last_position. */
+/* Whether the archive's cut covers all events that were acknowledged when the stop began. If the
+ * whole store stops with this node, it must also cover the node's logs, up to last_position. */
 bool archive_stop_is_complete(const struct rec_archive_stop *stop, uint64_t last_position);
-/* Leaders have different storages or keys. Each may have a cut, but no restore gets them all. */
+/* Whether leaders use different storages or keys, so that no restore would get all buckets. This is
+ * unrelated to a split of buckets. */
 bool archive_is_split(const struct msg_cluster_reply *cluster);
-/* Some node of the cluster has archive.url. */
+/* Whether any node of the cluster has archive.url. */
 bool archive_is_on(const struct msg_cluster_reply *cluster);
-/* What the bucket's leader says. False: it doesn't ship, or there is none. */
+/* Finds a bucket's upload state, as told by the live node with the highest term. Returns false if
+ * no live node reports on the bucket. */
 bool archive_find_bucket(const struct msg_cluster_reply *cluster, uint64_t bucket,
                          struct rec_shipped_bucket *ret_bucket);
-/* The node whose sample the answering node reads back: the next one that has a sample. So the
- * leaders form a ring, and one of them notices if they differ. False: there is no other. */
+/* Finds the next live node after cluster->node that offers a *sample*: the name of an object that
+ * it has uploaded. Each leader reads back the next one's sample, in a ring, so one of them notices
+ * if their archives differ. Returns false if no other node has a sample. */
 bool archive_find_peer(const struct msg_cluster_reply *cluster, struct rec_report_node *ret_peer);
 
-/* The erasures up to this entry of the bucket have left that node's files. UINT64_MAX: it has no
- * replica. */
+/* Returns the bucket's log index up to which erased content has left this node's files, or 0 if
+ * that is unknown. Returns UINT64_MAX if the node has no replica, or is removed and unreachable. */
 uint64_t erased_idx_on(const struct msg_cluster_reply *cluster, const struct rec_report_node *node,
                        uint64_t bucket);
-/* The same for all nodes. */
+/* Returns the lowest erased_idx_on of all nodes, or 0 if no replica counts. */
 uint64_t erased_idx_everywhere(const struct msg_cluster_reply *cluster, uint64_t bucket);

@@ -138,7 +138,7 @@ void clues_look(struct clues *clues, uint64_t i, uint32_t partition,
     look_up(clues, CLUE_NAME, event->name, i);
     look_up(clues, CLUE_PARTITION, span_of(&partition, sizeof partition), i);
     look_up(clues, CLUE_NONE, (struct span){0}, i);
-    if (clues->of_form[CLUE_KEY] > 0) { /* it may take a SHA-1 */
+    if (clues->of_form[CLUE_KEY] > 0) { /* deriving the key may cost a SHA-1 */
         const struct uuid key = stream_name_key(&event->partition_key, event->stream);
         look_up(clues, CLUE_KEY, span_of(key.bytes, sizeof key), i);
     }

@@ -20,15 +20,15 @@ struct clue_wish {
     uint32_t partition;
 };
 
-/* The clues of one wish. It must not move while it is in an index; zeroed, it is in none. */
+/* One reader's entry in the index. It must not move while it is indexed. A zeroed set isn't. */
 struct clue_set {
     struct clue_wish wish;
     struct clue *list;
     uint32_t count;
-    uint32_t kinds, kind; /* a bit for each that it offers; the one in use */
-    uint64_t look;        /* the last event that was compared with it */
-    uint64_t batch;       /* in which it last wanted an event ... */
-    uint64_t found;       /* ... and those that it may want: a bit for their index modulo 64 */
+    uint32_t kinds, kind; /* a bit for each kind of clue that the wish offers; the kind in use */
+    uint64_t look;        /* the value of clues.looks when an event last had one of its clues */
+    uint64_t batch;       /* the last batch that had a wanted event */
+    uint64_t found;       /* bit i % 64 is set if event i of that batch may be wanted */
 };
 
 enum clue_form {
@@ -36,20 +36,21 @@ enum clue_form {
     CLUE_NAME,
     CLUE_KEY,
     CLUE_PARTITION,
-    CLUE_NONE,   /* every event has it */
-    CLUE_PREFIX, /* of a stream's name */
+    CLUE_NONE,   /* matches every event, for a wish without clues */
+    CLUE_PREFIX, /* the start of a stream's name */
     CLUE_PART,   /* anywhere in a stream's name */
     CLUE_FORMS
 };
 
-/* Zeroed is empty, and an empty one holds no memory. */
+/* A zeroed index is empty, and an empty one holds no memory. */
 struct clues {
     struct hash_index index;
-    uint32_t of_form[CLUE_FORMS];
-    uint32_t of_len[2][CLUE_LEN_MAX + 1]; /* prefixes, and parts */
+    uint32_t of_form[CLUE_FORMS];         /* counts the clues of each form */
+    uint32_t of_len[2][CLUE_LEN_MAX + 1]; /* counts the prefixes [0] and parts [1] by length */
+    /* The serial numbers of the current batch and event. */
     uint64_t batch, looks;
     uint64_t compared;       /* counts comparisons of an event with a wish */
-    struct clue_set **found; /* first the batch's, then candidates for the event at hand */
+    struct clue_set **found; /* the batch's matches, then the current event's candidates */
     size_t found_count, candidates_end;
     size_t sets, found_cap;
 };
@@ -60,12 +61,13 @@ void clues_remove(struct clues *clues, struct clue_set *set);
 /* The memory that a filter's clues take at most; NULL: 0. */
 size_t clues_bytes(const struct filter *filter);
 
+/* Whether the set is in an index. */
 static inline bool clues_have(const struct clue_set *set)
 {
     return set->list != NULL;
 }
 
-/* A batch of events begins. Each of them is then looked at, with its index. */
+/* Begins a batch of events. Then call clues_look for each, with its index `i` in the batch. */
 void clues_begin(struct clues *clues);
 void clues_look(struct clues *clues, uint64_t i, uint32_t partition,
                 const struct filter_event *event);
@@ -73,7 +75,8 @@ void clues_look(struct clues *clues, uint64_t i, uint32_t partition,
  * it has returned may be removed. */
 struct clue_set *clues_take_found(struct clues *clues);
 
-/* False: the i-th event of the batch isn't wanted. */
+/* Whether the set may want event `i` of the batch. False is certain; after true, the caller must
+ * still apply the filters. */
 static inline bool clues_allow(const struct clues *clues, const struct clue_set *set, uint64_t i)
 {
     return !clues_have(set) || (set->batch == clues->batch && (set->found >> i % 64 & 1) != 0);

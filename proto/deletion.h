@@ -2,41 +2,41 @@
  * rules.
  *
  * XDEL, DEL, XTRIM and their like are appends of one event to the stream `$deletions` of the
- * partition. netd writes its name and its payload, which says who asked. The leader finds out what
- * goes, and writes that as the event's metadata:
+ * partition. netd writes its type and its payload, which says who asked. The leader decides what
+ * is deleted, and writes that as the event's metadata:
  *
  *   {"entry":812,"streams":[{"stream":"person-7","erased":[3,5]}]}
  *   {"entry":813,"streams":[{"stream":"person-8","first":6,"erased_below":6}]}
  *   {"entry":814,"streams":[{"stream":"order-17","first":100}]}
  *
- * `entry` is the event's idx in the bucket's log: a replica whose erased_idx has reached it has
- * none of the erased content on its disk.
+ * `entry` encodes the event's idx in the bucket's log (proto/receipts.h). A replica whose
+ * erased_idx has reached that idx has none of the erased content on its disk.
  *
- * In a copy, a placeholder stands for each such event: an ordinary append of ERASED_NAME. */
+ * A copied store has a *placeholder* for each such event: an ordinary append of ERASED_NAME. */
 #pragma once
 
 #include "common/uuid.h"
 
 #define DELETIONS_STREAM "$deletions"
-/* The name of an event that has lost its own, with its metadata and its payload. */
+/* The type of an erased event, which has lost its own type, metadata, payload and tags. */
 #define ERASED_NAME "$erased"
-/* The names of the events of `$deletions`. */
+/* The event types in `$deletions`. */
 #define DELETION_NAME_ERASED     "Erased"     /* XDEL, XDELEX, XACKDEL */
 #define DELETION_NAME_DELETED    "Deleted"    /* DEL */
-#define DELETION_NAME_TRIMMED    "Trimmed"    /* XTRIM, and rules by age */
+#define DELETION_NAME_TRIMMED    "Trimmed"    /* XTRIM, and retention by age */
 #define DELETION_NAME_CONFIGURED "Configured" /* XCFGSET */
 
-/* Of a placeholder. It reads as a deletion in no stream, also to older versions. */
+/* A placeholder's metadata. It parses as a deletion in no stream, also in older versions. */
 #define DELETION_PLACEHOLDER_METADATA "{\"entry\":1,\"streams\":[]}"
 
-/* Of one XDEL. */
+/* The most versions that one command, such as XDEL, may list. */
 #define DELETION_VERSIONS_MAX 10000U
 
-/* From here on, a MINID beyond its stream's next version is a time in seconds or a finer unit. */
+/* A MINID of at least this is taken for a Unix time if it is beyond its stream's next version. */
 #define DELETION_TIME_MIN 1000000000ULL
-/* From here on it is one whatever the stream is: none has so many events. */
+/* A MINID of at least this is always taken for a time, because no stream has so many events. */
 #define DELETION_TIME_SURE 1000000000000ULL
-/* Behind the number in the refusal of such a MINID. */
+/* The error message for such a MINID, which follows the number. */
 #define DELETION_TIME_TEXT                                                                         \
     " is a time: MINID takes a version here (0-1 is the first event, 1-1 the next). To trim by "   \
     "age, use deletion.rules"
@@ -50,19 +50,19 @@ enum deletion_kind {
 };
 
 enum deletion_flags {
-    DELETION_ACKED = 1, /* what a consumer group still needs stays */
-    /* Of DELETION_EVENTS: */
-    DELETION_DEQUEUES = 2,     /* the stream then begins behind its leading erased events */
-    DELETION_ACKNOWLEDGES = 4, /* only events that are pending in `group`: it acknowledges them */
-    DELETION_LEADING = 8,      /* all versions below `number`; the reply has one outcome */
+    DELETION_ACKED = 1, /* keeps the events that a consumer group still needs */
+    /* The next three flags apply to DELETION_EVENTS. */
+    DELETION_DEQUEUES = 2,     /* also trims the erased events at the stream's start */
+    DELETION_ACKNOWLEDGES = 4, /* erases only events pending in `group`, and acknowledges them */
+    DELETION_LEADING = 8,      /* erases all versions below `number`; the reply has one outcome */
     /* EERASE. The stream must have had `number` events, and DELETION_STREAM takes only these. */
     DELETION_BOUNDED = 16,
 };
 
-/* What has become of a version that was to be erased. */
+/* The result for one version that was to be erased. OUTCOME_NEEDED: a consumer group needs it. */
 enum deletion_outcome { OUTCOME_NO_EVENT, OUTCOME_ERASED, OUTCOME_NEEDED };
 
-/* The `entry` in such an event's metadata; 0: there is none. */
+/* Returns the `entry` in the metadata of an event of `$deletions`, or 0 for empty metadata. */
 static inline uint64_t deletion_entry(struct span metadata)
 {
     uint64_t entry = 0;
@@ -82,7 +82,8 @@ static inline struct uuid deletions_key(uint32_t partition)
     return key;
 }
 
-/* Version 0.1.0 let clients write a stream of this name, too. That one has another key. */
+/* Whether this stream is a partition's deletion log. The name isn't enough: older stores may have a
+ * client's stream of that name, with another key. */
 static inline bool is_deletions(const struct uuid *key, struct span stream)
 {
     if (!span_equal(stream, span_str(DELETIONS_STREAM)))

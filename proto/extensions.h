@@ -1,9 +1,10 @@
-/* What only some events have: a list of tagged extensions. Requests, the log and replies carry it
- * as the same bytes, so a further field of an event needs only a kind here, and those who use it.
+/* Extensions are an event's optional fields, encoded as a list:
  *
- *   kind u8 | length (varint) | its bytes | ...
+ *   kind u8 | length (varint) | value | ...
  *
- * An event has content or bookkeeping, never both. Pure. */
+ * Requests, the log and replies carry the list as the same bytes, so a new field needs only a kind
+ * here and the code that uses it. A list has either *content*, which readers get, or the server's
+ * bookkeeping, but never both. Pure. */
 #pragma once
 
 #include "common/buf.h"
@@ -14,16 +15,16 @@
 #define SCHEDULED_NAME "$scheduled"
 
 enum extension_kind {
-    /* Content: readers get it, and an erasure takes it. */
-    EXTENSION_SCHEDULE = 1, /* due_ms u64 | the type of the copy */
-    /* Readers get it too, but an erasure leaves it. It stands first in its list. */
+    /* Content that an erasure removes. */
+    EXTENSION_SCHEDULE = 1, /* due_ms u64 | the type of the event that is appended when due */
+    /* Content that survives an erasure. It must be first in its list. */
     EXTENSION_COMMAND = 2, /* request_hash u64 | is_copy u8 */
     /* Bookkeeping, in `$deletions`: */
     EXTENSION_RETENTION = 64, /* max_len u64 | max_age_s u64 | acked u8 | partition key | stream */
-    EXTENSION_OUTCOMES = 65,  /* as in append_reply, for a request that is repeated */
+    EXTENSION_OUTCOMES = 65,  /* append_reply's outcomes, kept to answer a retry */
 };
 
-/* Of an event's content: replies have 16 bits for the length. */
+/* The limit on a list of content. It must fit the 16 bits that replies have for the length. */
 #define EXTENSIONS_CONTENT_BYTES_MAX 4096U
 
 struct schedule {
@@ -31,7 +32,7 @@ struct schedule {
     struct span name;
 };
 
-/* Of the event that records a command. */
+/* The value of EXTENSION_COMMAND, in the event that records a command. */
 struct command_record {
     uint64_t request_hash; /* never 0 */
     bool is_copy;          /* the event was copied from another store, without its transaction */
@@ -49,9 +50,10 @@ void extensions_add_schedule(struct buf *list, const struct schedule *schedule);
 void extensions_add_command(struct buf *list, const struct command_record *record);
 void extensions_add_retention(struct buf *list, const struct retention_change *change);
 
-/* This version knows each of them, and can read it. */
+/* Whether the list follows the rules above, and each extension is well-formed and known. */
 bool extensions_are_valid(struct span list);
-/* These are false where there is none. The results have views into the list. */
+/* Each lookup returns false if the extension is missing or malformed. The results have views into
+ * the list. */
 bool extensions_find(struct span list, enum extension_kind kind, struct span *ret_bytes);
 bool extensions_schedule(struct span list, struct schedule *ret_schedule);
 bool extensions_command(struct span list, struct command_record *ret_record);
@@ -62,7 +64,7 @@ static inline bool extensions_are_content(struct span list)
     return list.len > 0 && list.ptr[0] < EXTENSION_RETENTION;
 }
 
-/* What an erasure leaves of a valid list. */
+/* Returns the part of a valid list that survives an erasure. */
 static inline struct span extensions_after_erasure(struct span list)
 {
     if (extensions_are_content(list))

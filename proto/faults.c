@@ -21,7 +21,7 @@ const struct fault_kind *fault_kind(enum fault fault)
 void faults_add(struct faults *faults, enum fault fault, struct span why)
 {
     size_t len = min_u64(why.len, FAULT_WHY_LEN - 1);
-    while (len > 0 && len < why.len && (why.ptr[len] & 0xc0) == 0x80) /* within a character */
+    while (len > 0 && len < why.len && (why.ptr[len] & 0xc0) == 0x80) /* don't split a character */
         len--;
     char *to = faults->whys[fault];
     for (size_t i = 0; i < len; i++)

@@ -17,14 +17,14 @@ enum fault {
 #define FAULT_WHY_LEN 300u
 
 struct fault_kind {
-    const char *name; /* in statistics, and the label of the metric */
+    const char *name; /* the name in statistics, and the metric's label */
     const char *text; /* names no file or user: anybody may read it */
-    bool unready;     /* new clients aren't served */
+    bool unready;     /* the node isn't ready, because it can't serve new clients */
 };
 
 struct faults {
     uint64_t bits;
-    char whys[FAULT_KINDS][FAULT_WHY_LEN]; /* of those in bits: the cause, and what to do */
+    char whys[FAULT_KINDS][FAULT_WHY_LEN]; /* the cause and remedy of each fault in `bits` */
 };
 
 const struct fault_kind *fault_kind(enum fault fault);
@@ -34,7 +34,7 @@ static inline bool fault_is_in(enum fault fault, uint64_t bits)
     return (bits >> fault & 1) != 0;
 }
 
-/* why is cut to one line that fits. */
+/* Sets a fault. `why` is copied as a single line, and truncated to fit. */
 void faults_add(struct faults *faults, enum fault fault, struct span why);
 /* Lines for stats_reply: "fault_NAME 0" or 1 for each kind, and "why_NAME ..." for those with 1. */
 void faults_print(const struct faults *faults, struct buf *out);

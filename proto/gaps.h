@@ -1,9 +1,9 @@
-/* Remembers where filters have found nothing, so that a poll from an old checkpoint doesn't scan
- * the same events again. Only committed events count, and these never begin to pass a filter,
- * unless it asks for erased ones. Pure.
+/* Remembers *gaps*: ranges in which a filter has matched no event, so that a poll from an old
+ * checkpoint doesn't scan them again. Gaps cover only committed events. These can begin to match
+ * only if the filter asks for the type `$erased`, so such a filter gets no gaps. Pure.
  *
- * A gap at the end of a log may be open: it grows with each new event, until one passes. So a quiet
- * filter's reader scans nothing at all, and an append costs one look at an index (clues.h).
+ * A gap at the end of a log may be *open*: it grows with each new event, until one matches. Until
+ * then the filter's reader scans nothing, and an append costs one search of an index (clues.h).
  *
  * The memory is bounded: the filters that were used least recently are forgotten. */
 #pragma once
@@ -13,48 +13,51 @@
 #include "proto/clues.h"
 
 #define GAPS_BYTES_MAX (16U << 20)
-/* In place of a partition and its sequences: all events, by their positions. */
+/* The `partition` of a gap in the global order, whose bounds are positions, not sequences. */
 #define GAP_OF_ORDER UINT32_MAX
-#define GAP_OPEN     UINT64_MAX
+/* The `to` of an open gap. */
+#define GAP_OPEN UINT64_MAX
 
-/* Whose gaps they are. */
+/* The key of a set of gaps. Readers with equal filters and flag share their gaps. */
 struct gap_reader {
-    const struct filter *filters[2]; /* the second may be NULL; with one, no gap is open */
-    bool skips_erased;               /* and schedules, as consumer groups do */
+    const struct filter *filters[2]; /* the second may be NULL; readers with two open no gaps */
+    bool skips_erased;               /* skips erased events and schedules, as consumer groups do */
 };
 
-/* No event from `from` on and below `to` is wanted. */
+/* No event in [from, to) matches. */
 struct gap {
     uint32_t partition;
     uint64_t from, to;
 };
 
-/* It must not move. */
+/* The struct must not move after gaps_init. */
 struct gaps {
     struct hash_index by_filter;
     TAILQ_HEAD(, filter_gaps) by_use; /* the least recent first */
-    struct clues clues;               /* of filters that have open gaps */
+    struct clues clues;               /* indexes the filters that have open gaps */
     uint64_t bytes;
-    uint64_t unused_for; /* events */
+    uint64_t unused_for; /* the events shown since a reader last used any gaps */
 };
 
 void gaps_init(struct gaps *gaps, uint64_t hash_seed);
 void gaps_release(struct gaps *gaps);
 
-/* The gap that this sequence or position lies in. */
+/* Finds the gap that contains this sequence or position. Returns false if none is known. */
 bool gaps_find(struct gaps *gaps, const struct gap_reader *reader, uint32_t partition,
                uint64_t number, struct gap *ret_gap);
-/* An open gap must begin at or before the end of its log. was_costly: if not, it only extends a gap
- * that is known. */
+/* Records a gap, and merges it with those that it touches. One that touches none is kept only if
+ * its scan `was_costly`. An open gap must begin at or before the end of its log. */
 void gaps_add(struct gaps *gaps, const struct gap_reader *reader, struct gap gap, bool was_costly);
 
-/* While this holds, each new event must be shown, or gaps_close_all be called before it. */
+/* Whether any gap is open. If so, the caller must pass each new event to gaps_show_event, or call
+ * gaps_close_all before that event. */
 static inline bool gaps_are_open(const struct gaps *gaps)
 {
     return gaps->clues.sets > 0;
 }
 void gaps_show_event(struct gaps *gaps, uint32_t partition, uint64_t sequence, uint64_t position,
                      const struct filter_event *event);
-/* end_of: the next sequence of a partition; for GAP_OF_ORDER, a position behind the last event. */
+/* Closes all open gaps where `end_of` says: at a partition's next sequence or, for GAP_OF_ORDER, at
+ * a position after the last event. */
 void gaps_close_all(struct gaps *gaps, uint64_t (*end_of)(void *ctx, uint32_t partition),
                     void *ctx);

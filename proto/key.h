@@ -1,5 +1,5 @@
-/* What a key of Redis's commands names: a stream, a partition, or events of all partitions.
- * Pure. */
+/* Parses and prints the keys of Redis's commands. A key names a stream, a partition, or events of
+ * all partitions. Pure. */
 #pragma once
 
 #include "common/buf.h"
@@ -14,20 +14,20 @@ enum key_kind {
 
 struct key {
     enum key_kind kind;
-    struct span text; /* as the client wrote it */
+    struct span text; /* the key as the client wrote it */
     uint32_t partition;
-    struct uuid partition_key; /* of a stream */
-    struct span name;          /* of a stream; what stands behind $ce-, $et- or $tag- */
+    struct uuid partition_key; /* only for KEY_STREAM */
+    struct span name;          /* the stream's name, or what follows $ce-, $et- or $tag- */
 };
 
 /* The result has views into the text. The length of a name isn't checked. */
 struct key key_parse(struct span text, uint32_t partition_count);
-/* Of all texts that mean this key, always the same one. */
+/* Appends the key's canonical form, which is the same for all its spellings. */
 void key_print(const struct key *key, struct buf *out);
-/* The name by which users have rights to it: without a partition key; $partition-7. */
+/* Appends the name that permissions are checked against: the key without a partition key. */
 void key_print_name(const struct key *key, struct buf *out);
-/* $ce-order, not $et-OrderPaid. */
+/* Whether the key is $ce-CATEGORY. */
 bool key_is_category(const struct key *key);
 bool key_is_tag(const struct key *key);
-/* The filter (proto/filter.h) that lets its events pass, as it travels; mostly it is empty. */
+/* Appends the packed filter (proto/filter.h) of a $ce-, $et- or $tag- key. Other keys have none. */
 void key_pack_filter(const struct key *key, struct buf *out);

@@ -1,6 +1,9 @@
-/* A position alone doesn't tell which events lie before it: a restore may have dropped some, or the
- * store may be another one. So a store has a lineage, which is a list of `history` records, the
- * oldest first. Each restore adds one. A checkpoint names a position and a history. Pure.
+/* Tells how much of a reader's checkpoint is still valid after a restore. Pure.
+ *
+ * A position alone doesn't tell which events lie before it: a restore may have dropped some, or the
+ * store may be another one. So a checkpoint also names a *history*: the life of a store from its
+ * start or a restore up to the next restore. The *lineage* is the packed list of a store's
+ * `history` records, the oldest first.
  *
  * The lineage is in the log of LINEAGE_BUCKET, among the changes of consumer groups. So replicas,
  * backups and the archive have it. The first read with a checkpoint begins it.
@@ -16,20 +19,22 @@
 
 struct reader_checkpoint {
     uint64_t position;
-    uint64_t history; /* 0: it is a bare position */
+    uint64_t history; /* the history's id; 0 for a *bare* position */
 };
 
 /* The id for the first history of a store that was never restored. birth is the bootstrap id of the
  * log of LINEAGE_BUCKET, or 0. Returns 0 if neither that nor the cluster's id identifies the store.
  */
 uint64_t lineage_first_id(const struct uuid *cluster_id, uint64_t birth, uint32_t random);
-/* Appends those of these histories that it lacks. False: the list is malformed. */
+/* Appends the histories that the lineage lacks. Returns false if `histories` is malformed. */
 bool lineage_extend(struct buf *lineage, struct span histories);
-/* With the oldest history that has this position, so that the most restores keep it valid. */
+/* Makes the checkpoint for a position. It names the oldest history that has the position, so that
+ * it stays valid across as many restores as possible. */
 struct reader_checkpoint lineage_checkpoint(struct span lineage, uint64_t position);
-/* The position up to which the last restore has called checkpoints valid, or has restored events.
- * 0: there was none. */
+/* Returns the position up to which the last restore has restored events, or declared checkpoints
+ * valid. Returns 0 if there was no restore. */
 uint64_t lineage_restored(struct span lineage);
-/* The highest position, at most the checkpoint's, up to which its reader has seen what this store
- * has. A bare position is trusted unless no event of this store can have it. */
+/* Returns the position, at most the checkpoint's, up to which its reader has seen the same events
+ * as this store has; 0 for another store's checkpoint. A bare position is trusted unless it lies in
+ * a range that a restore has dropped. */
 uint64_t lineage_shared(struct span lineage, struct reader_checkpoint checkpoint);

@@ -1,5 +1,4 @@
-/* Which of a bucket's merges are far behind, as nodes tell each other, and what an operator can do
- * about it. */
+/* The kinds of merge backlog that a bucket reports, each with its advice for the operator. */
 #pragma once
 
 #include <stddef.h>

@@ -7,9 +7,9 @@
 #include "proto/key.h"
 
 const char *mismatch_of_key(const struct key *key);
-/* Of MATCH. */
+/* Checks the value of a MATCH option. */
 const char *mismatch_of_pattern(struct span pattern);
-/* Of EVENT. */
+/* Checks the value of an EVENT option. */
 const char *mismatch_of_type(struct span type);
-/* Of TAGS: one, or several with commas. */
+/* Checks the value of a TAGS option: one tag, or several with commas. */
 const char *mismatch_of_tags(struct span tags);

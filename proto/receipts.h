@@ -12,7 +12,8 @@
 /* No log has so many entries. Receipts stay below 2^53, so they are exact in JSON. */
 #define RECEIPT_IDX_END UINT64_C(1000000000000)
 
-/* divided_idx is 0 in a log without marks. Each division at least doubles bucket_count. */
+/* Returns the receipt for a log index. divided_idx is 0 in a log without marks. Each division at
+ * least doubles bucket_count, and so raises the offset. */
 static inline uint64_t receipt_of(uint64_t idx, uint64_t divided_idx, uint32_t bucket_count)
 {
     if (divided_idx == 0)

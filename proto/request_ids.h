@@ -8,13 +8,13 @@
 
 #include "common/uuid.h"
 
-/* A reused request id is noticed if the requests have a stream in common that the earlier one has
- * written with one of its first so many events. The first event alone reveals any new order and any
- * added event. Each further one allows for an event that is left out in front, and costs every
- * commit a lookup for each stream. */
+/* A reused request id is detected if the new request writes to a stream that got one of the earlier
+ * request's first REQUEST_IDS_NUMBERS events. The first event alone reveals any new order and any
+ * added event. Each further one allows for one more omitted leading event, and costs every commit a
+ * lookup for each stream. */
 #define REQUEST_IDS_NUMBERS 4U
 
-/* A request's events in one stream. Neither text is longer than 255 bytes. */
+/* Identifies a request's events in one stream. Neither string is longer than 255 bytes. */
 struct request_stream {
     struct span request_id;
     const struct uuid *partition_key;
@@ -28,7 +28,7 @@ struct request_ids {
 
 /* Returns the id that `XADD stream IDMP request_id number` gives. */
 struct uuid request_ids_event(const struct request_stream *of, uint32_t number);
-/* Finds the id that `IDEMPOTENCY_KEY request_id-number` gives. False: no key can be so long. */
+/* Computes the id that `IDEMPOTENCY_KEY request_id-number` gives. Fails if that key is too long. */
 bool request_ids_older_event(const struct request_stream *of, uint32_t number, struct uuid *ret_id);
 /* Lists the ids that reveal an earlier request with this id. `with_older` adds those of
  * request_ids_older_event. */

@@ -1,4 +1,4 @@
-/* The list of nodes (common/roster.h) as it travels: node_entry records. */
+/* Converts the membership list (common/roster.h) to and from the node_entry records of messages. */
 #pragma once
 
 #include "common/roster.h"
@@ -20,7 +20,7 @@ static inline void roster_pack(const struct roster *roster, struct buf *out)
     }
 }
 
-/* The whole message `nodes`. */
+/* Appends a complete `nodes` message with the list. */
 static inline void roster_pack_message(const struct roster *roster, uint64_t directory,
                                        struct buf *out)
 {
@@ -30,7 +30,7 @@ static inline void roster_pack_message(const struct roster *roster, uint64_t dir
     buf_release(&records);
 }
 
-/* Merges the records into the list. True: it has changed. What can't be an entry is passed over. */
+/* Merges the records into the list, and skips invalid ones. Returns whether the list changed. */
 static inline bool roster_take_records(struct roster *roster, struct span records)
 {
     bool changed = false;

@@ -28,10 +28,10 @@
 #define EVENTS_MIN  (64ull << 10)
 #define EVENT_BYTES 512u /* the ring's bytes for each slot of the table */
 #define TABLE_PART  (EVENT_BYTES / WORD + 1)
-/* An event may take this part of the limit, and so many bytes. */
+/* An event may take at most 1/EVENT_PART of the limit, and at most RECORD_BYTES_MAX. */
 #define EVENT_PART       32u
 #define RECORD_BYTES_MAX (1u << 20)
-/* The tail moves in steps of this part of the limit, so that readers' caches keep it. */
+/* The tail moves in steps of 1/TAIL_PART of the limit, so that it stays in readers' CPU caches. */
 #define TAIL_PART 32u
 /* A reader tries this often to find no commit under way. */
 #define LOOKS_MAX 2u
@@ -43,7 +43,7 @@ enum { HEAD_TAIL, HEAD_LEVEL, HEAD_REACHED, HEAD_WORDS = 8 };
 
 /* The header that precedes a stored event in the ring. */
 struct shelf_event {
-    uint64_t previous; /* place of the event before it in its stream; 0: not shown */
+    uint64_t previous; /* the place of its stream's previous event; 0 if that isn't cached */
     uint64_t first;    /* the stream's versions below it are trimmed, as of this event */
     struct uuid partition_key;
     uint32_t len : 31;    /* the stored event's length */
@@ -378,7 +378,7 @@ void shelf_add(struct shelf *shelf, const struct rec_stored_event *event, uint64
     struct event_head newest;
     _Atomic uint64_t *slot = find(shelf, event->partition, event->stream, &tag, &previous, &newest);
     if (previous == 0)
-        return; /* it was pushed out meanwhile */
+        return; /* the stream was evicted meanwhile */
     const struct shelf_event head = {.previous = previous,
                                      .first = max_u64(first, newest.shelf.first),
                                      .partition_key = newest.shelf.partition_key,

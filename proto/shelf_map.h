@@ -1,11 +1,12 @@
-/* A shelf's memory, as the supervisor hands it down (supervisor/node/shelves.h). */
+/* Maps the shared memory of a read cache (proto/shelf.h), whose descriptor a process inherits from
+ * the supervisor (supervisor/node/shelves.h). */
 #pragma once
 
 #include "proto/child.h"
 #include "proto/shelf.h"
 
-/* Maps that descriptor, and closes it. False: there is none, or it isn't a shelf of this
- * configuration. */
+/* Maps `fd`, and closes it. Returns false if it can't be mapped, or if its size doesn't fit a shelf
+ * of this configuration. */
 bool shelf_map(struct shelf *shelf, int fd, bool writable, const struct config *config) MUST_CHECK;
-/* The writer gives the system a piece of what is beyond its limit. False: there was none. */
+/* Returns up to 1 MiB of the writer's unused memory to the system. False if there was none. */
 bool shelf_return_memory(struct shelf *shelf);

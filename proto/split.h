@@ -28,7 +28,7 @@
 #define SPLIT_REASON_LEN_MAX 300U
 /* The reason of a plan that `sierradb cluster buckets --cancel` has ended. */
 #define SPLIT_REASON_OPERATOR "the operator has cancelled it"
-/* These folders of the data directory hold the staged replicas, and the replaced parents. */
+/* The data directory's folders for the staged replicas, and for the replaced parents. */
 #define SPLIT_DIR_NEXT     "next"
 #define SPLIT_DIR_PREVIOUS "previous"
 
@@ -37,15 +37,15 @@ enum split_phase { SPLIT_OPEN, SPLIT_CANCELLED, SPLIT_SWITCHED };
 
 enum split_change { SPLIT_PLAN, SPLIT_CANCEL, SPLIT_FENCE, SPLIT_RESUME, SPLIT_SWITCH };
 
-/* How far a staged replica is. A node is as far as its slowest replica. */
+/* The progress of a staged replica. A node's stage is that of its slowest replica. */
 enum split_stage {
-    STAGE_FAILED, /* it can't go on, so the plan is cancelled */
+    STAGE_FAILED, /* the replica can't continue, so the plan is cancelled */
     STAGE_COPYING,
-    STAGE_NEAR,  /* it lags behind its parent by moments */
-    STAGE_READY, /* it would also restart quickly, and its merges have caught up */
+    STAGE_NEAR,  /* the replica is only moments behind its parent */
+    STAGE_READY, /* the replica would also restart quickly, and its merges have caught up */
 };
 
-/* A file system. A size of 0 means that its figures aren't known. */
+/* A file system's space. A size of 0 means that both numbers are unknown. */
 struct split_disk {
     uint64_t free_bytes, size_bytes;
 };
@@ -77,9 +77,9 @@ struct placement split_nodes(const struct msg_split_plan *plan, uint32_t child);
 bool split_has_node(const struct msg_split_plan *plan, uint32_t node);
 /* Appends a child's nodes to the field `nodes` of a plan. */
 void split_add_nodes(struct buf *nodes, const struct placement *child);
-/* Whether a store may go from one bucket count to the other. If not, `why` says what would do. */
+/* Whether a store may go from `parents` to `children` buckets. If not, `why` gets the limits. */
 bool split_check_count(uint64_t children, uint32_t parents, uint32_t partition_count,
                        struct buf *why);
-/* Whether the disk holds so many more bytes, and then keeps a reserve for the parents' appends. If
- * not, `why` names the figures. A disk without figures passes. */
+/* Whether the disk has space for `needed_bytes`, plus a reserve for the parents' appends. If not,
+ * `why` gets a message with the sizes. A disk of unknown size passes. */
 bool split_check_disk(struct split_disk disk, uint64_t needed_bytes, struct buf *why);

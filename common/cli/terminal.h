@@ -1,5 +1,5 @@
-/* What is known of the terminal that an operator's command prints to. */
+/* Queries the terminal that a command prints to. */
 #pragma once
 
-/* How wide it is; 0: this isn't a terminal. */
+/* Returns the terminal's width, 80 if it reports none, or 0 if `fd` isn't a terminal. */
 unsigned terminal_columns(int fd);

@@ -1,11 +1,12 @@
-/* Sentences for people, in lines of a certain length. */
+/* Wraps text at spaces to a width of `columns` bytes. A width of 0 turns wrapping off, and a word
+ * that is longer than a line isn't split. */
 #pragma once
 
 #include "common/buf.h"
 
-/* Adds the text and a newline. Its first word goes to this column, further lines begin at `indent`.
- * A word that is longer than a line stays whole. columns 0: a line has no end. */
+/* Appends the wrapped text and a newline. `column` is how much of the first line the caller has
+ * already filled. Further lines are indented by `indent` spaces. */
 void text_wrap(struct buf *out, struct span text, size_t column, size_t indent, size_t columns);
-/* One message, as printf makes it, in one line or several. */
+/* Appends a formatted message as text_wrap does, with an indent of 2. It is truncated at 8 KiB. */
 void text_print(struct buf *out, size_t columns, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

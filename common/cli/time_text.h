@@ -1,4 +1,4 @@
-/* Points in time as other programs write them. Pure, but for the time zone and messages. */
+/* Parses and prints times for the command line. In memory, they are milliseconds since 1970. */
 #pragma once
 
 #include <stdbool.h>
@@ -6,21 +6,21 @@
 
 #include "common/bytes.h"
 
-/* Milliseconds since 1970 of a date with a time and its zone: 2024-01-02T03:04:05.678+01:00, as RFC
- * 3339 has it, or 2024-01-02 03:04:05.678901+01, as PostgreSQL writes it. What is shorter than a
- * millisecond is left out. False: the text is something else, has no zone, or is before 1970. */
+/* Parses a date with a time and a zone: 2024-01-02T03:04:05.678+01:00 as in RFC 3339, or 2024-01-02
+ * 03:04:05.678901+01 as PostgreSQL writes it. Fractions of a millisecond are dropped. Returns false
+ * if the text is malformed, has no zone, or is before 1970. */
 bool time_text_parse(struct span text, uint64_t *ret_ms);
-/* "2026-12-24 18:30:05" in this machine's zone. */
+/* time_text_print writes the local time, such as "2026-12-24 18:30:05", and returns `text`. */
 #define TIME_TEXT_LEN 48u
 const char *time_text_print(uint64_t ms, char text[static TIME_TEXT_LEN]);
-/* "2026-12-24T18:30:05.678+01:00": the same with the zone, as every option reads it. */
+/* Writes the local time in a form that time_text_parse accepts: "2026-12-24T18:30:05.678+01:00". */
 const char *time_text_print_zoned(uint64_t ms, char text[static TIME_TEXT_LEN]);
-/* A moment as people type it: the same, or so long before now (90s, 10m, 2h, 7d, 1w), or a day,
- * with or without a time, in this machine's zone (2024-01-02 03:04). */
+/* Like time_text_parse, but also accepts an age (90s, 10m, 2h, 7d, 1w), or a local date with or
+ * without a time (2024-01-02 03:04). */
 bool time_text_parse_moment(const char *text, uint64_t now_ms, uint64_t *ret_ms);
-/* The same for the value of an option. It says on stderr how it has read a time without a zone,
- * unless that is UTC here. False: a message went to stderr. */
+/* Like time_text_parse_moment, for the value of --`option`, and reports a failure on stderr. It
+ * also prints there how it has read a time without a zone, unless the local zone is UTC. */
 bool time_text_parse_option(const char *option, const char *text, uint64_t now_ms,
                             uint64_t *ret_ms);
-/* A position, or its id as XRANGE shows it: <ms>-<n>. */
+/* Parses a position, given as a number or as the id that XRANGE shows: <ms>-<n>. */
 bool time_text_parse_position(const char *text, uint64_t *ret_position);

@@ -22,14 +22,14 @@ bool control_client_redial(struct control_client *client);
 void control_client_close(struct control_client *client);
 /* Each later request fails after this time instead. */
 void control_client_set_timeout(struct control_client *client, unsigned answer_ms_max);
-/* Sends one request (x_req) and waits for its answer (x_reply), whose views are valid until the
- * next call. False: there is none, or a refusal; a message went to stderr. */
+/* Sends one request (x_req) and waits for its reply (x_reply), whose views are valid until the next
+ * call. If the node refuses or doesn't reply, it prints why on stderr and returns false. */
 bool control_client_ask(struct control_client *client, const struct msg *request,
                         struct msg *ret_answer);
-/* The same without a message: *ret_refusal says why, and is valid as long as the answer. */
+/* Like control_client_ask, but returns the reason in *ret_refusal, valid until the next call. */
 bool control_client_try(struct control_client *client, const struct msg *request,
                         struct msg *ret_answer, struct span *ret_refusal);
-/* Waits until the node has ended. False: it hasn't within timeout_ms. The text of an
- * archive_incomplete is added to `warning`. */
+/* Waits until the node has exited, or returns false after timeout_ms. If the node sends
+ * archive_incomplete meanwhile, its text is appended to `warning`. */
 bool control_client_wait_end(struct control_client *client, uint64_t timeout_ms,
                              struct buf *warning);

@@ -1,10 +1,10 @@
-/* What a subscription pushes, in RESP2 or RESP3. Pure. */
+/* Parses a subscription's push messages, in RESP2 or RESP3, into views of their bytes. Pure. */
 #pragma once
 
 #include "proto/resp_reply.h"
 
 enum push_kind {
-    PUSH_OTHER,   /* such as the one that it begins with, or a reply */
+    PUSH_OTHER,   /* anything else, such as the subscription's confirmation or a reply */
     PUSH_EVENT,   /* an event, and the cursor that acknowledges it */
     PUSH_POSITION /* a filter has skipped all events of this source before `next` */
 };
@@ -16,9 +16,10 @@ struct push {
     struct span source; /* the partition's number, the stream's name, or the key */
     bool is_of_partition;
     uint64_t next;
-    struct span content; /* the event, or `next`, as a reply of its own */
+    struct span content; /* the event or `next`, still encoded as RESP */
 };
 
 struct push push_read(struct span reply);
-/* The event's values, for a subscription that names so many FIELDS. False: it has others. */
+/* Extracts an event's values, for a subscription with `count` FIELDS. Returns false unless the push
+ * is an event with exactly that many. */
 bool push_values(const struct push *push, struct span ret_values[], unsigned count);
