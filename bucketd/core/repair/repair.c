@@ -205,7 +205,7 @@ static void begin(struct repairer *repairer, uint64_t segment, bool newest)
                         forgot_votes ? wal_new_disk_id(repairer->env) : wal_disk_id(repairer->wal),
                     .newest = newest,
                     .start = {.begun_ms = repairer->env->ops->clock_ms(repairer->env),
-                              .edition = repairer->config.boot}},
+                              .edition = wal_new_disk_id(repairer->env)}},
         .commit_idx = newest ? wal_commit_idx(repairer->wal) : UINT64_MAX,
         .hash_seed = repairer->config.hash_seed,
     };

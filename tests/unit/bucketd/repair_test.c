@@ -2,6 +2,7 @@
  * once, in bad company, with crashes and full disks on the way. */
 #include <stdlib.h>
 
+#include "bucketd/core/runs/format.h"
 #include "tests/unit/bucketd/repair_world.h"
 #include "tests/unit/run.h"
 
@@ -97,6 +98,30 @@ START_TEST(front_end_and_everything)
         node_start(node);
         ck_assert(!node->recovery.damaged);
         ck_assert_uint_eq(wal_last_idx(node->wal), world->last);
+    }
+    world_free(world);
+}
+END_TEST
+
+/* Each repair may move a segment's events. Lookup tables notice that by the low bits of the file's
+ * edition, and sorted runs by its family, so neither may repeat, with or without a restart. */
+START_TEST(each_repair_gives_the_segment_a_new_edition)
+{
+    struct world *world = world_of_segments(1, false);
+    struct node *node = &world->nodes[1];
+    uint64_t editions[4] = {0};
+    for (unsigned i = 1; i < 4; i++) {
+        if (i == 3) {
+            node_kill(node);
+            node_start(node);
+        }
+        damage(node, 1);
+        expect_repair(node, 1);
+        editions[i] = load_u64(data_of(node, 1)->ptr + offsetof(struct segment_header, edition));
+        for (unsigned old = 0; old < i; old++) {
+            ck_assert_uint_ne((uint32_t)editions[i], (uint32_t)editions[old]);
+            ck_assert_uint_ne(run_edition_family(editions[i]), run_edition_family(editions[old]));
+        }
     }
     world_free(world);
 }
@@ -554,6 +579,7 @@ int main(void)
     tcase_set_timeout(tests, 120);
     SLOW(tcase_add_test(tests, each_batch_of_each_segment));
     tcase_add_test(tests, front_end_and_everything);
+    tcase_add_test(tests, each_repair_gives_the_segment_a_new_edition);
     tcase_add_test(tests, two_damaged_replicas_help_each_other);
     tcase_add_test(tests, two_holes_side_by_side);
     tcase_add_test(tests, a_segment_of_another_log);
