@@ -15,37 +15,58 @@ static struct event_terms terms_of(const struct term_space *space, const struct 
                                                           .event_tags = event->tags});
 }
 
-/* Returns the name of a lookup that fails, or NULL if all find the event. */
+static bool finds_by_id(struct index *index, const struct event_view *event, uint32_t position)
+{
+    uint32_t found = 0;
+    for (uint32_t skip = 0; index_find_event(index, &event->event_id, skip, &found) == ERR_OK;
+         skip++) {
+        if (found == position)
+            return true;
+    }
+    return false;
+}
+
+static bool finds_by_version(struct index *index, const struct event_view *event, uint32_t position)
+{
+    struct index_stream stream;
+    uint32_t found = 0;
+    if (index_find_stream(index, event->partition, event->stream, &stream) != ERR_OK)
+        return false;
+    const uint64_t i = event->version - stream.first_version;
+    return i < stream.count &&
+           index_stream_position(index, &stream, (uint32_t)i, &found) == ERR_OK &&
+           found == position;
+}
+
+static bool finds_by_sequence(struct index *index, const struct event_view *event,
+                              uint32_t position)
+{
+    struct index_partition partition;
+    uint32_t found = 0;
+    if (index_find_partition(index, event->partition, &partition) != ERR_OK)
+        return false;
+    const uint64_t i = event->sequence - partition.first_seq;
+    return i < partition.count &&
+           index_partition_position(index, &partition, (uint32_t)i, &found) == ERR_OK &&
+           found == position;
+}
+
 const char *verify_index_misses(struct index *index, const struct format_salt *salt,
                                 const struct event_view *event, uint32_t position)
 {
-    uint32_t found = 0;
-    enum err err = index_find_event(index, &event->event_id, 0, &found);
-    for (uint32_t skip = 1; err == ERR_OK && found != position; skip++)
-        err = index_find_event(index, &event->event_id, skip, &found);
-    const char *missing = err != ERR_OK ? "event id" : NULL;
-
-    struct index_stream stream;
-    err = index_find_stream(index, event->partition, event->stream, &stream);
-    if (err == ERR_OK && event->version - stream.first_version < stream.count)
-        err = index_stream_position(index, &stream,
-                                    (uint32_t)(event->version - stream.first_version), &found);
-    if (err != ERR_OK || found != position)
-        missing = "stream";
-
-    struct index_partition partition;
-    err = index_find_partition(index, event->partition, &partition);
-    if (err == ERR_OK && event->sequence - partition.first_seq < partition.count)
-        err = index_partition_position(index, &partition,
-                                       (uint32_t)(event->sequence - partition.first_seq), &found);
-    if (err != ERR_OK || found != position)
-        missing = "partition";
-
+    if (!finds_by_sequence(index, event, position))
+        return "partition";
+    if (!finds_by_version(index, event, position))
+        return "stream";
+    if (!finds_by_id(index, event, position))
+        return "event id";
     const struct term_space space = term_space_of(salt);
     struct event_terms terms = terms_of(&space, event);
-    for (uint64_t term; missing == NULL && event_terms_next(&terms, &term);)
-        missing = index_term_has(index, term, position) ? NULL : "tags";
-    return missing;
+    for (uint64_t term; event_terms_next(&terms, &term);) {
+        if (!index_term_has(index, term, position))
+            return "tags";
+    }
+    return NULL;
 }
 
 bool verify_summary_knows(struct index_summary *summary, const struct format_salt *salt,

@@ -329,14 +329,14 @@ static void print_problems(const struct verify_bucket *bucket)
 static void print_json(const struct verify *verify)
 {
     json_t *buckets = json_array();
-    bool ok = verify->refused == NULL;
+    bool ok = verify->refused == NULL, running = false;
     for (size_t i = 0; i < verify->buckets_count; i++) {
         json_t *bucket = json_of_bucket(&verify->buckets[i]);
         json_object_set_new(bucket, "after_start", json_string(effect_of(&verify->buckets[i])));
         json_array_append_new(buckets, bucket);
         ok = ok && verify->buckets[i].problems == 0;
+        running |= verify->buckets[i].running;
     }
-    bool running = verify->buckets_count > 0 && verify->buckets[0].running;
     json_t *root = json_pack("{s:b, s:b, s:o?, s:f, s:o}", "running", running, "ok", (int)ok, "dir",
                              json_string(verify->dir), "seconds", seconds_since(&verify->started),
                              "buckets", buckets);

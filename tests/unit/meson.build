@@ -118,6 +118,8 @@ unit_tests = [
   ['event_line', 'supervisor/event_line_test.c', [supervisor_files_lib, common_lib]],
   ['status', 'supervisor/status_test.c', [supervisor_files_lib, common_lib]],
   ['progress', 'common/progress_test.c', [common_lib]],
+  ['verify_index', ['supervisor/verify_index_test.c', '../../bucketd/readonly/disk_read.c'],
+    [supervisor_files_lib, bucket_core_lib, proto_lib, common_lib]],
   ['verify_positions', 'supervisor/verify_positions_test.c', [supervisor_files_lib, common_lib]],
   ['cut_point', ['supervisor/cut_point_test.c', '../../bucketd/readonly/cut_point.c',
     'bucketd/wal_support.c', 'bucketd/mem_disk.c'], [bucket_core_lib, common_lib]],
