@@ -76,7 +76,7 @@ enum err sources_begin(struct sources *sources, struct resp_client *client, stru
 {
     enum err err = sources->kind == SOURCE_ORDER ? ask_newest(sources->list, client, why)
                                                  : ask_ends(sources, client, why);
-    if (err == ERR_DENIED && sources->kind != SOURCE_ORDER &&
+    if (err == ERR_DENIED && sources->kind == SOURCE_PARTITION &&
         sources->selection->filter_words > 0) {
         buf_clear(why, SIZE_MAX);
         err = watch_ends(sources, client, why);

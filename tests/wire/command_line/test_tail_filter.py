@@ -22,7 +22,7 @@ import pytest
 from shared.terminal import Terminal
 from shared.users import Users, digest
 from support import ids
-from support.command_line import BINARY, ENV, following, operate
+from support.command_line import BINARY, ENV, following, operate, run
 from support.node import Node, wait_for
 from support.resp import Client, Parser
 from support.timing import DEADLINE_S
@@ -188,6 +188,18 @@ def test_users_see_what_they_may(start: Callable[..., Node], tmp_path: Path) -> 
             for i in range(20, 40):
                 client.ok("EAPPEND", f"{('cart', 'order')[i % 2]}-{i}", EVENTS[i % 3], "PAYLOAD", i)
         assert sorted(int(line().split()[-1]) for _ in range(3)) == [22, 28, 34]
+
+
+@pytest.mark.slow
+def test_a_refusal_for_a_named_stream_is_shown(start: Callable[..., Node], tmp_path: Path) -> None:
+    """This user may subscribe to partitions, but that can't tell `tail` where a stream ends."""
+    shop = Users(start, tmp_path, f"user shop on {digest('secret')} ~* +@all -esver\n")
+    (tmp_path / "password").write_text("secret")
+    (tmp_path / "password").chmod(0o600)
+    done = run(BINARY, "tail", "--connect", f"localhost:{shop.node.port}", "--user", "shop", "--password-file",
+               tmp_path / "password", "cart-1", "--event", "Paid")
+    assert done.returncode == 1
+    assert "NOPERM" in done.stderr
 
 
 # --- Servers that say what a test wants ---
