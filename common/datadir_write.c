@@ -21,7 +21,7 @@ enum err datadir_write_file(const char *dir, const char *name, struct span conte
     buf_append_zeros(&temporary, 1);
     enum err err = ERR_OK;
     int fd = open((char *)temporary.ptr, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    if (fd < 0 || write(fd, content.ptr, content.len) != (ssize_t)content.len || fsync(fd) != 0)
+    if (fd < 0 || !datadir_write_all(fd, content) || fsync(fd) != 0)
         err = fail(error, (char *)temporary.ptr, "write");
     if (fd >= 0)
         close(fd);
@@ -42,6 +42,17 @@ enum err datadir_sync_dir(const char *path, struct buf *error)
     enum err err = fsync(fd) == 0 ? ERR_OK : fail(error, path, "fsync");
     close(fd);
     return err;
+}
+
+bool datadir_write_all(int fd, struct span bytes)
+{
+    for (size_t done = 0; done < bytes.len;) {
+        const ssize_t len = write(fd, bytes.ptr + done, bytes.len - done);
+        if (len <= 0)
+            return false;
+        done += (size_t)len;
+    }
+    return true;
 }
 
 static enum err fail(struct buf *error, const char *path, const char *what)

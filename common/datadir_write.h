@@ -15,3 +15,6 @@ enum err datadir_write_file(const char *dir, const char *name, struct span conte
                             struct buf *error) MUST_CHECK;
 /* Makes the directory's entries durable. */
 enum err datadir_sync_dir(const char *path, struct buf *error) MUST_CHECK;
+/* Writes all bytes, without a sync. Returns false with the cause in errno. A single write() isn't
+ * enough: when the disk fills up, it stores a part and leaves errno as it was. */
+bool datadir_write_all(int fd, struct span bytes) MUST_CHECK;

@@ -24,7 +24,6 @@
 
 static bool copy_bytes(int in, int out, struct pace *pace, bool *unreadable);
 static ssize_t read_block(int fd, off_t at, uint8_t *bytes, bool *unreadable);
-static bool write_all(int fd, const uint8_t *bytes, size_t len);
 
 static bool failed(const char *path, const char *what)
 {
@@ -115,7 +114,7 @@ static bool copy_bytes(int in, int out, struct pace *pace, bool *unreadable)
     while (copied && (len = pread(in, bytes, COPY_BYTES, at)) != 0) {
         if (len < 0 && errno == EIO && unreadable != NULL)
             len = read_block(in, at, bytes, unreadable);
-        copied = len > 0 && write_all(out, bytes, (size_t)len);
+        copied = len > 0 && datadir_write_all(out, span_of(bytes, (size_t)len));
         if (!copied)
             break;
         /* No sync: on many file systems it would hold up those of others. */
@@ -138,18 +137,6 @@ static ssize_t read_block(int fd, off_t at, uint8_t *bytes, bool *unreadable)
     *unreadable = true;
     memset(bytes, 0, BLOCK_BYTES);
     return (ssize_t)min_u64(BLOCK_BYTES, (uint64_t)(info.st_size - at));
-}
-
-static bool write_all(int fd, const uint8_t *bytes, size_t len)
-{
-    while (len > 0) {
-        ssize_t put = write(fd, bytes, len);
-        if (put <= 0)
-            return false;
-        bytes += put;
-        len -= (size_t)put;
-    }
-    return true;
 }
 
 /* Upwards, whatever links led to it. */

@@ -1,6 +1,8 @@
 /* The data directory: locks, numbers that are never given twice, the run directory, meta.json. */
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -528,6 +530,21 @@ START_TEST(missing_meta_beside_data_is_refused)
 }
 END_TEST
 
+/* A limit on the size of files cuts the write short, as a disk does that fills up. */
+START_TEST(a_short_write_names_its_cause)
+{
+    static const uint8_t content[8192];
+    struct rlimit before;
+    ck_assert_int_eq(getrlimit(RLIMIT_FSIZE, &before), 0);
+    signal(SIGXFSZ, SIG_IGN);
+    ck_assert_int_eq(setrlimit(RLIMIT_FSIZE, &(struct rlimit){4096, before.rlim_max}), 0);
+    enum err err = datadir_write_file(root, "large", span_of(content, sizeof content), &error);
+    ck_assert_int_eq(setrlimit(RLIMIT_FSIZE, &before), 0);
+    ck_assert_int_eq(err, ERR_IO);
+    ck_assert_ptr_nonnull(strstr(error_text(), "large.new: write: File too large"));
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("datadir");
@@ -551,5 +568,6 @@ int main(void)
     tcase_add_test(tcase, a_single_node_keeps_its_cluster_name);
     tcase_add_test(tcase, damaged_meta_is_refused);
     tcase_add_test(tcase, missing_meta_beside_data_is_refused);
+    tcase_add_test(tcase, a_short_write_names_its_cause);
     return run_case(tcase);
 }
