@@ -44,6 +44,7 @@ def test_snapshots_in_a_copy_of_the_store(connect, start, partitions):
             fold(db, stream)
         db.execute(["XDEL", "meter-2", "0-1"])
         events = node.cli("tail", "--all", "--from", "start", "--no-follow", "--json", "-d", node.dir).stdout
+        assert events.count('"Snapshot"') == 2
         db.close()
     with start(DELETES | {"partition.count": partitions}) as node:
         subprocess.run([node.binary, "append", "-d", node.dir], input=events, text=True, env=node.environment(),
@@ -66,4 +67,5 @@ def test_a_full_disk(connect, start, tmp_path, streams):
             while stored < 1000:
                 db.append(*(NewEvent(stream, "E", os.urandom(20_000)) for stream in streams))
                 stored += 1
+        assert stored > 0
         assert connect(url).execute(*(["XLEN", stream] for stream in streams)) == [stored] * len(streams)

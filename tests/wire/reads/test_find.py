@@ -327,8 +327,8 @@ def test_users_find_what_they_may_read(start: Callable[..., Node], tmp_path: Pat
         assert found(client) == newest_first(orders) and found(client, "MATCH", "cart-*") == []
         assert streams(client) == latest(orders)
         assert_counted(client, orders)
-        # Not even the cursor reveals that other streams have this text.
-        assert list(pages(client, "EFIND", "TEXT", "hidden", "COUNT", 1))[-1] == []
+        assert found(client, "TEXT", "hidden", "COUNT", 1) == []
+        # Hidden matches don't count towards COUNT, so the number of pages doesn't reveal them.
         assert len(list(pages(client, "EFIND", "TEXT", "zzz", "MATCH", "cart-*", "COUNT", 1))) < 10
     with users.client("writer", "1") as client:
         assert (found(client), streams(client), names(client)) == ([], [], {})

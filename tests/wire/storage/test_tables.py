@@ -61,7 +61,8 @@ def test_tables_find_each_key_also_after_a_compaction(start):
     store_again(node, marks)
     assert node.total("tables_damaged_total") == 0 < node.total("table_bytes")
     node.stop()
-    assert "corrupt" not in node.verify()[1]
+    is_clean, report = node.verify()
+    assert is_clean and "corrupt" not in report, report
 
 
 def test_dump_lists_an_entry_for_each_event(start):
@@ -95,7 +96,8 @@ def test_a_corrupt_table_is_reported_and_rebuilt(start, place):
     wait_covered(node)
     assert node.total("tables_damaged_total") == 1 and "event=table.damaged" in node.log_text()
     node.stop()
-    assert "corrupt" not in node.verify()[1]
+    is_clean, report = node.verify()
+    assert is_clean and "corrupt" not in report, report
 
 
 def test_a_store_without_tables_gains_them_while_it_serves(start, tmp_path):
