@@ -5,8 +5,8 @@
   tests/comments.py PATH...    lists such comments in these files or folders
 
 A comment such as "Of them, it has so many" makes sense only to a reader who knows the code already. The first word is a
-crude sign of that, but a machine can check it. tests/tidy.py fails if a checked folder reaches the limit. Files of the
-first release don't count, because they keep the comments that their authors gave them."""
+crude sign of that, but a machine can check it. tests/tidy.py fails if a checked folder or a whole program reaches the
+limit. Files of the first release don't count, because they keep their authors' comments."""
 
 import re
 import sys
@@ -68,7 +68,7 @@ def share_of(comments: list[Comment]) -> float:
 
 def problems() -> list[tuple[str, str]]:
     """The checked folders that have reached the limit, each with what to do."""
-    shares = {folder: share_of(comments_below(folder)) for folder in CHECKED}
+    shares = {folder: share_of(comments_below(folder)) for folder in CHECKED + PRODUCT}
     return [(folder, f"{share:.1%} of the comments open with a pronoun or a preposition, and the limit is "
                      f"{SHARE_MAX:.0%}. Name their subjects; `tests/comments.py {folder}` lists them")
             for folder, share in shares.items() if share >= SHARE_MAX]
