@@ -1,6 +1,15 @@
-/* The state of a restore, shared by restore.c (the steps), unpacking.c (an archive as its source),
- * lineage.c (its history) and result.c (what it prints). A function that returns false has written
- * a message to stderr. */
+/* The state and the steps of a restore, which restore.c runs in this order:
+ * 1. If the source is an archive, it is downloaded into a backup (unpacking.c).
+ * 2. Each bucket's log is chosen from one of the backups (choosing.c).
+ * 3. The logs are copied into DIR/restoring, and *cut*: truncated where the restore is to end. With
+ *    --buckets they are *divided* into more buckets.
+ * 4. The store gets a new *generation*, its folder in the archive, and a new *history* in its list
+ *    of them, the *lineage*. A client's checkpoint names a history, so one that lies beyond the
+ *    restored events is refused (lineage.c).
+ * 5. The data moves into DIR, and meta.json last. No node starts on the data without that file, so
+ *    an interrupted restore never serves a part of it.
+ *
+ * A step that returns false has written a message to stderr. */
 #pragma once
 
 #include "bucketd/core/groups/changes.h"
@@ -17,26 +26,26 @@ struct restore {
     const char *dir;       /* the directory that the restore fills */
     bool is_taken;         /* `dir` is locked, and has the directory `part`. */
     struct source *sources;
-    size_t count;
+    size_t count; /* the number of sources */
     struct source_members members;
     struct choice *buckets;
     uint64_t bucket_count;               /* the restored node's count */
     uint64_t segments[BUCKET_COUNT_MAX]; /* the segments of each restored log; 0 if it has none */
     struct until until;
-    uint64_t high; /* the highest position or bound in the backups */
-    struct log log;
+    uint64_t high;  /* the highest position or bound in the backups */
+    struct log log; /* the logger for warnings */
     struct progress progress;
     char part[4096];        /* DIR/restoring */
     char copies[4200];      /* Logs are cut here: in `part`, or below it if they are divided. */
     char unpacked[4200];    /* a directory in `part`: the backup that is made of an archive */
-    bool keeps_download;    /* A failure leaves `unpacked` for the next run. */
-    bool is_short_of_space; /* Each bucket leaves `unpacked` once it is divided. */
+    bool keeps_download;    /* A failure keeps `unpacked` for the next run. */
+    bool is_short_of_space; /* Each bucket's download is removed once it is divided. */
     uint64_t generation;
     struct rec_history history; /* the restore's new history; id 0 in an older format */
     struct changes lineage;     /* the changes that add `history` to the lineage */
     uint64_t intact_position;   /* An accepted loss concerns no transaction up to here. */
     uint64_t partial_count;     /* transactions that are restored in part */
-    struct buf sequences;
+    struct buf sequences;       /* where the partitions end, as text for the result */
     struct schedule_count schedules;
     bool truncates[BUCKET_COUNT_MAX]; /* whether --truncate names each bucket */
     bool accepts[BUCKET_COUNT_MAX];   /* whether --accept-loss does */
@@ -48,7 +57,7 @@ static inline bool restore_is_divided(const struct restore *restore)
     return restore->bucket_count != restore->sources[0].meta->bucket_count;
 }
 
-/* --- choosing.c. False: a message went to stderr. --- */
+/* --- choosing.c --- */
 /* Opens and checks the sources, and fills `buckets`. It changes no file. */
 bool choosing_run(struct restore *restore);
 /* Sets `bucket_count`, and checks it against this store and the member's numbers. */

@@ -6,10 +6,14 @@
  * the switch within seconds (archived/core/succession.h).
  *
  * Invariants:
- * 1. The process starts only once the parents have a recovery point. That proves that the prefix is
- *    this store's, and that the children will get cuts.
- * 2. It has ended before the children's directory, DIR/next, is removed, and erasures wait for that
- *    removal. */
+ * 1. The process starts only once the parents have a recovery point. That proves that archive.url
+ *    is this store's, and that the children will get cuts.
+ * 2. The process is told to stop when its plan is replaced or no divider is left, and the next one
+ *    starts only after it has ended.
+ *
+ * split.c waits for that end before it removes the children's directory, and erasures wait for the
+ * removal, so no late upload brings erased content back. The staged processes are the supervisor's
+ * children from `count` to `end` - 1. */
 #include "supervisor/node/internal.h"
 
 #define LAG_MS_MAX 5000U

@@ -1,11 +1,11 @@
 /* Tests when a replica's disk counts as slow, as stalled (STALL_DISK), and as quick again. The
- * limit is a second here. stalls_turn(stalls, log, read, now) takes the times since which the log
- * and the oldest read have been waiting, or 0, and returns when it wants to be called again.
- * stalls_on_flush takes a flush's duration, and the time.
+ * limit is a second for the log here, and 5 s for reads. stalls_turn(stalls, log, read, now) takes
+ * the times since which the log and the oldest read have been waiting, or 0, and returns when it
+ * wants to be called again. stalls_on_flush takes a flush's duration, and the time.
  *
  * `is_overdue` and `read_hangs` say that the log's or the read's present wait is over its limit. A
  * disk stays slow for 5 s after its last slow wait, and after one of the log also until a flush has
- * been quick. */
+ * been quick. The last test checks since when the log waits: since the oldest job that it needs. */
 #include "bucketd/core/env.h"
 #include "bucketd/core/stalls.h"
 #include "tests/unit/run.h"
