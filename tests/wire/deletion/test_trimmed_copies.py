@@ -69,13 +69,18 @@ def test_the_archive_loses_it_with_the_next_erasure_of_its_bucket(start, tmp_pat
 
 def test_the_tag_on_every_node_finds_what_any_disk_has(tmp_path, next_port):
     with loopback_cluster(tmp_path, Ports.take(next_port), config=RUNS_CONFIG) as cluster:
-        early, _, late = cluster.nodes
+        early, second, late = cluster.nodes
         late.config = late.config | {"deletion.within_ms": 3_600_000}
         cluster.start()
         with early.client() as client, late.client() as other:
             fill(client)
             trim(client)
             wait_for("compaction", lambda: 0 not in found(client), every=0.2)
+            wait_for("the second node's compaction", lambda: 0 not in on_disk(second.dir), every=0.2)
+            # A node that has just started sends these reads to the leader. It remembers a tag for which it has found
+            # nothing, so each try takes another one.
+            tags = (f"$tag-mark:{mark}" for mark in range(1, 300))
+            wait_for("it reads its own replica", lambda: other.ok("XRANGE", next(tags), "-", "+"), every=0.5)
             assert 0 in on_disk(late.dir) and 0 in found(other)
             other.ok("XDEL", "session-0", "0-1")
         late.stop()
