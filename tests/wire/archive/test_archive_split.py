@@ -6,9 +6,7 @@ the successor gets its first one only after the switch. Each store begins with o
 archive. A Gate holds the split open by keeping child 1 from starting."""
 
 import json
-import os
 import shutil
-import signal
 from pathlib import Path
 
 import pytest
@@ -23,7 +21,7 @@ from support.archive import (
     wait_archived,
 )
 from support.marks import Marks, wait_gone
-from support.node import wait_for
+from support.node import freeze, wait_for
 from support.ordered import append, read_all, shop
 from support.splits import Gate, meta_of, split_of, splitting, wait_until_clean
 from support.timing import DEADLINE_S
@@ -430,7 +428,7 @@ def test_a_cancel_prints_one_line_of_json_with_or_without_uploads(make, url, has
         successor = successor_of(node, url)
         if not has_uploads:
             (uploader,) = (each for each in node.status()["processes"] if each["name"] == "staged-archived")
-            os.kill(uploader["pid"], signal.SIGSTOP)
+            freeze(uploader["pid"])
             shutil.rmtree(successor)
         done = cli(node, "cluster", "buckets", "--cancel", "--json")
     assert (done.stdout, done.stderr) == ('{"phase":"cancelled"}\n', "")
