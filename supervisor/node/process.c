@@ -13,6 +13,7 @@
 
 #include "common/assert.h"
 #include "common/config_keys.h"
+#include "common/datadir_write.h"
 #include "proto/child.h"
 
 #define CONFIG_FD 3
@@ -292,11 +293,7 @@ static int seal_config(const struct config *config, bool secrets, char *proxy, s
     }
     int fd = memfd_create("sierradb-config", MFD_CLOEXEC | MFD_ALLOW_SEALING);
     ASSERT(fd >= 0);
-    for (size_t done = 0; done < text.len;) {
-        ssize_t len = write(fd, text.ptr + done, text.len - done);
-        ASSERT(len > 0);
-        done += (size_t)len;
-    }
+    ASSERT(datadir_write_all(fd, buf_span(&text)));
     ASSERT(fcntl(fd, F_ADD_SEALS, F_SEAL_WRITE | F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL) == 0);
     explicit_bzero(text.ptr, text.len);
     buf_release(&text);
