@@ -18,7 +18,7 @@ supervisor_files_lib = static_library('supervisor_files',
   include_directories: root, dependencies: [jansson], link_with: [supervisor_core_lib, proto_lib, common_lib])
 # Asks a running node, and writes its answers as JSON.
 operator_lib = static_library('operator', 'files/sums.c', 'node/stats.c', 'operator/answer_json.c',
-  'operator/archive_json.c', 'operator/split_json.c',
+  'operator/archive_json.c', 'operator/lossy_json.c', 'operator/split_json.c',
   'node/original.c', 'operator/control_client.c', 'operator/explain.c',
   include_directories: root, dependencies: [jansson, crypto], link_with: [link_lib, proto_lib, common_lib])
 sierradb = executable('sierradb', 'main.c', 'check_files.c',

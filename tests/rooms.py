@@ -91,7 +91,7 @@ ROOMS = {
                          " bucketd/core/index/segment_files.h bucketd/core/repair/rewrite.h bucketd/disk_posix.h"
                          " bucketd/core/runs/slice.h bucketd/core/runs/file.h bucketd/readonly common/cli",
     "webd": "proto/client supervisor/operator/answer_json.h supervisor/operator/control_client.h"
-            " netd/tls/certificate.h",
+            " supervisor/operator/lossy_json.h netd/tls/certificate.h",
 
     "archived/core": "",
     "archived/object": "archived/core/name.h bucketd/core/log",

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/assert.h"
+#include "supervisor/operator/lossy_json.h"
 
 enum MHD_Result answer(struct MHD_Connection *connection, unsigned status, const char *type,
                        struct MHD_Response *response)
@@ -63,5 +64,6 @@ enum MHD_Result answer_json(struct MHD_Connection *connection, unsigned status, 
 
 enum MHD_Result answer_error(struct MHD_Connection *connection, unsigned status, const char *text)
 {
-    return answer_json(connection, status, json_pack("{s:s}", "error", text), NULL);
+    json_t *json = json_pack("{s:o}", "error", lossy_json(span_str(text)));
+    return answer_json(connection, status, json, NULL);
 }

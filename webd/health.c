@@ -8,6 +8,7 @@
 #include "common/assert.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/control_client.h"
+#include "supervisor/operator/lossy_json.h"
 #include "webd/answer.h"
 #include "webd/netd.h"
 
@@ -66,7 +67,7 @@ static json_t *ask(struct control_client *client, enum msg_tag tag)
 
 static json_t *error_json(struct span text)
 {
-    return json_pack("{s:s%}", "error", (const char *)text.ptr, text.len);
+    return json_pack("{s:o}", "error", lossy_json(text));
 }
 
 enum MHD_Result health_metrics(struct MHD_Connection *connection, const struct config *config)

@@ -9,6 +9,7 @@
 #include "proto/names.h"
 #include "supervisor/node/stats.h"
 #include "supervisor/operator/archive_json.h"
+#include "supervisor/operator/lossy_json.h"
 #include "supervisor/operator/split_json.h"
 
 #define CHECKPOINT_STAT "reader_checkpoint_"
@@ -16,7 +17,6 @@
 static json_t *readers_json(json_t *netd_stats);
 static json_int_t reader_ms(const json_t *stats, const char *what, const char *name);
 static json_t *texts_json(struct span list);
-static json_t *text_json(struct span text);
 static json_t *process_json(const struct rec_status_process *p, bool replicated,
                             const json_t *netd_stats);
 static void add_replica(json_t *process, const json_t *stats, const json_t *netd_stats);
@@ -47,11 +47,12 @@ json_t *status_json(const struct msg_status_reply *m)
         if (span_equal(p.kind, span_str("netd")))
             netd_stats = json_object_get(process, "stats");
     }
-    json_t *status = json_pack(
-        "{s:o, s:o, s:s%, s:o, s:o, s:I, s:b, s:o, s:o}", "version", text_json(m->version), "state",
-        text_json(m->state), "cluster_id", id, (size_t)UUID_TEXT_LEN, "dir", text_json(m->dir),
-        "client_address", text_json(m->client_address), "node", (json_int_t)m->node, "ready",
-        json_array_size(waits_for) == 0, "waits_for", waits_for, "processes", processes);
+    json_t *status =
+        json_pack("{s:o, s:o, s:s%, s:o, s:o, s:I, s:b, s:o, s:o}", "version",
+                  lossy_json(m->version), "state", lossy_json(m->state), "cluster_id", id,
+                  (size_t)UUID_TEXT_LEN, "dir", lossy_json(m->dir), "client_address",
+                  lossy_json(m->client_address), "node", (json_int_t)m->node, "ready",
+                  json_array_size(waits_for) == 0, "waits_for", waits_for, "processes", processes);
     ASSERT(status != NULL);
     json_object_set_new(status, "problems", texts_json(m->problems));
     json_object_set_new(status, "readers", readers_json(netd_stats));
@@ -65,7 +66,8 @@ static json_t *readers_json(json_t *netd_stats)
     json_t *readers = json_array();
     json_t *checkpoint;
     const char *stat;
-    json_object_foreach (netd_stats, stat, checkpoint) {
+    json_object_foreach(netd_stats, stat, checkpoint)
+    {
         if (strncmp(stat, CHECKPOINT_STAT, strlen(CHECKPOINT_STAT)) != 0)
             continue;
         const char *name = stat + strlen(CHECKPOINT_STAT);
@@ -91,14 +93,8 @@ static json_t *texts_json(struct span list)
     json_t *texts = json_array();
     struct rec_report_problem problem;
     while (rec_next_report_problem(&list, &problem) == ERR_OK)
-        json_array_append_new(texts, text_json(problem.text));
+        json_array_append_new(texts, lossy_json(problem.text));
     return texts;
-}
-
-static json_t *text_json(struct span text)
-{
-    json_t *json = json_stringn(text.len > 0 ? (const char *)text.ptr : "", text.len);
-    return json != NULL ? json : json_string(""); /* what isn't UTF-8 */
 }
 
 static json_t *process_json(const struct rec_status_process *p, bool replicated,
@@ -108,8 +104,8 @@ static json_t *process_json(const struct rec_status_process *p, bool replicated,
     bool staged = span_equal(p->kind, span_str("staged"));
     bool child = bucket || staged || span_equal(p->kind, span_str("netd"));
     json_t *json =
-        json_pack("{s:o, s:o, s:o, s:I}", "name", text_json(p->name), "kind", text_json(p->kind),
-                  "state", text_json(p->state), "restarts", (json_int_t)p->restarts);
+        json_pack("{s:o, s:o, s:o, s:I}", "name", lossy_json(p->name), "kind", lossy_json(p->kind),
+                  "state", lossy_json(p->state), "restarts", (json_int_t)p->restarts);
     ASSERT(json != NULL);
     if (child) {
         json_object_set_new(json, "boot", json_integer((json_int_t)p->boot));
@@ -120,7 +116,7 @@ static json_t *process_json(const struct rec_status_process *p, bool replicated,
         json_object_set_new(json, "link", json_string(p->linked ? "up" : "down"));
     }
     if (p->waits_for.len > 0)
-        json_object_set_new(json, "waits_for", text_json(p->waits_for));
+        json_object_set_new(json, "waits_for", lossy_json(p->waits_for));
     if (p->pid != 0) {
         json_object_set_new(json, "pid", json_integer((json_int_t)p->pid));
         json_object_set_new(json, "uptime_ms", json_integer((json_int_t)p->uptime_ms));
@@ -177,7 +173,7 @@ static json_t *stats_json(struct span text)
             memcpy(number, value.ptr, value.len);
             json_object_set_new(object, key, json_integer(strtoll(number, NULL, 10)));
         } else {
-            json_object_set_new(object, key, text_json(value));
+            json_object_set_new(object, key, lossy_json(value));
         }
     }
     return object;
@@ -191,7 +187,7 @@ json_t *cluster_json(const struct msg_cluster_reply *m)
     uuid_format(&m->cluster_id, id);
     json_t *status = json_pack(
         "{s:s, s:o, s:s%, s:I, s:I, s:I, s:I, s:o, s:o, s:o}", "state", view_state_name(m->state),
-        "cluster", text_json(m->cluster), "cluster_id", id, (size_t)UUID_TEXT_LEN, "node",
+        "cluster", lossy_json(m->cluster), "cluster_id", id, (size_t)UUID_TEXT_LEN, "node",
         (json_int_t)m->node, "node_count", (json_int_t)m->node_count, "replication_factor",
         (json_int_t)m->replication_factor, "partition_count", (json_int_t)m->partition_count,
         "nodes", nodes_json(m->nodes), "buckets", buckets_json(m->replicas), "problems",
@@ -220,20 +216,20 @@ static json_t *nodes_json(struct span list)
         json_t *node = json_pack(
             "{s:I, s:o, s:o, s:o, s:b, s:b, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, "
             "s:I, s:o, s:o, s:b}",
-            "node", (json_int_t)n.node, "name", text_json(n.name), "address", text_json(n.address),
-            "version", text_json(n.version), "self", n.self, "alive", n.alive, "health",
-            n.boot != 0 ? view_health_name(n.health) : "unknown", "boot", (json_int_t)n.boot,
-            "started_ms", (json_int_t)n.age_ms, "since_ms", (json_int_t)n.since_ms, "silent_ms",
-            (json_int_t)n.silent_ms, "rtt_us", (json_int_t)n.rtt_us, "buckets",
-            (json_int_t)n.replicas, "leads", (json_int_t)n.leads, "load", (json_int_t)n.load,
-            "bytes_in", (json_int_t)n.bytes_in, "bytes_out", (json_int_t)n.bytes_out,
-            "items_dropped", (json_int_t)n.items_dropped, "found", text_json(n.found), "refusal",
-            text_json(n.refusal), "plain", n.plain != 0);
+            "node", (json_int_t)n.node, "name", lossy_json(n.name), "address",
+            lossy_json(n.address), "version", lossy_json(n.version), "self", n.self, "alive",
+            n.alive, "health", n.boot != 0 ? view_health_name(n.health) : "unknown", "boot",
+            (json_int_t)n.boot, "started_ms", (json_int_t)n.age_ms, "since_ms",
+            (json_int_t)n.since_ms, "silent_ms", (json_int_t)n.silent_ms, "rtt_us",
+            (json_int_t)n.rtt_us, "buckets", (json_int_t)n.replicas, "leads", (json_int_t)n.leads,
+            "load", (json_int_t)n.load, "bytes_in", (json_int_t)n.bytes_in, "bytes_out",
+            (json_int_t)n.bytes_out, "items_dropped", (json_int_t)n.items_dropped, "found",
+            lossy_json(n.found), "refusal", lossy_json(n.refusal), "plain", n.plain != 0);
         ASSERT(node != NULL);
         json_object_set_new(
             node, "clock_skew_ms",
             json_integer((json_int_t)n.clock_ahead_ms - (json_int_t)n.clock_behind_ms));
-        json_object_set_new(node, "zone", text_json(n.zone));
+        json_object_set_new(node, "zone", lossy_json(n.zone));
         json_object_set_new(node, "preferred", json_boolean(n.preferred != 0));
         const struct rec_archive_note note = archive_note_of(n.note);
         if (n.alive && note.disk_size_bytes != 0)

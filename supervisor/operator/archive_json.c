@@ -14,6 +14,7 @@
 #include <stdio.h>
 
 #include "proto/recovery_point.h"
+#include "supervisor/operator/lossy_json.h"
 
 struct summary {
     uint64_t position; /* the lowest of the buckets'; UINT64_MAX: there is no bucket */
@@ -35,9 +36,12 @@ static struct summary begin(void)
 
 static void add_error(struct summary *summary, const char *name, struct span text)
 {
-    if (text.len > 0)
-        json_array_append_new(summary->errors,
-                              json_sprintf("%s%.*s", name, (int)text.len, (const char *)text.ptr));
+    if (text.len == 0)
+        return;
+    struct buf error = {0};
+    buf_printf(&error, "%s%.*s", name, (int)text.len, (const char *)text.ptr);
+    json_array_append_new(summary->errors, lossy_json(buf_span(&error)));
+    buf_release(&error);
 }
 
 /* Each node reports the recovery point of the whole cluster, so the first one counts. */

@@ -9,9 +9,9 @@
 #include "proto/archive.h"
 #include "proto/names.h"
 #include "proto/split.h"
+#include "supervisor/operator/lossy_json.h"
 
 static json_t *nodes_json(const struct msg_split_plan *plan);
-static json_t *text_json(struct span text);
 
 json_t *split_json(const struct msg_cluster_reply *cluster)
 {
@@ -25,8 +25,8 @@ json_t *split_json(const struct msg_cluster_reply *cluster)
                              (json_int_t)plan.number, "phase", split_phase_name(plan.phase), "from",
                              (json_int_t)plan.parents, "to", (json_int_t)plan.children, "percent",
                              (json_int_t)percent, "failed_rounds", (json_int_t)report.rounds,
-                             "waits_for", text_json(report.waits_for), "reason",
-                             text_json(plan.reason), "nodes", nodes_json(&plan));
+                             "waits_for", lossy_json(report.waits_for), "reason",
+                             lossy_json(plan.reason), "nodes", nodes_json(&plan));
     ASSERT(json != NULL);
     json_object_set_new(json, "spreading", json_boolean(report.is_spreading != 0));
     if (archive_is_on(cluster)) {
@@ -55,11 +55,4 @@ static json_t *nodes_json(const struct msg_split_plan *plan)
                                             (json_int_t)counts[node], "bytes", (json_int_t)bytes));
     }
     return nodes;
-}
-
-/* A string that isn't UTF-8 becomes an empty one. */
-static json_t *text_json(struct span text)
-{
-    json_t *json = json_stringn((const char *)text.ptr, text.len);
-    return json != NULL ? json : json_string("");
 }

@@ -90,6 +90,7 @@ unit_tests = [
   ['histogram', 'common/histogram_test.c', [common_lib]],
   ['merge', 'common/merge_test.c', [common_lib]],
   ['uuid', 'common/uuid_test.c', [common_lib]],
+  ['lossy_json', 'supervisor/lossy_json_test.c', [operator_lib]],
   ['glob', 'common/glob_test.c', [common_lib]],
   ['retention', 'common/retention_test.c', [common_lib]],
   ['stream_name', 'common/stream_name_test.c', [common_lib]],

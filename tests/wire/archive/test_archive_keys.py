@@ -92,6 +92,18 @@ def test_key_files_that_no_longer_open_the_archive_are_named(start, tmp_path):
     wait_no_error(node)
 
 
+@pytest.mark.parametrize("prefix", ["", "x"])
+def test_a_lost_key_file_with_a_long_name_is_reported(start, tmp_path, prefix):
+    """The error shortens the path. With one of the prefixes, it ends within a character of two bytes."""
+    key = tmp_path / (prefix + "é" * 120) / ("é" * 120)
+    key.parent.mkdir()
+    key.write_text(ARCHIVE_KEY)
+    node = start(QUICK | {"archive.url": tmp_path / "archive", "archive.key_file": key})
+    fill_archive(node, 1, 10)
+    key.unlink()
+    wait_archive_error(node, "the next start need that file")
+
+
 def test_an_old_key_that_leaves_too_early_is_named(start, tmp_path):
     key, others = tmp_path / "key", tmp_path / "others"
     key.write_text(ARCHIVE_KEY)
