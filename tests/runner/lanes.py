@@ -161,6 +161,8 @@ def usable_cpus() -> int:
 
 def environment(step: Step, cpus: int) -> dict[str, str]:
     env = dict(os.environ)
+    # Container images often set this variable. Each Python process would then compile all its imports again.
+    env.pop("PYTHONDONTWRITEBYTECODE", None)
     env["JOBS"] = env["MESON_TESTTHREADS"] = str(cpus if step.load is Load.PARALLEL else 1)
     env["SIERRADB_TEST_LOGS"] = step.folder
     env["SIERRADB_TEST_PORT"] = str(step.port)

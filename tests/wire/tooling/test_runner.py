@@ -157,6 +157,15 @@ def test_no_more_runs_than_the_cpus_carry(cpus, running, fitting):
     assert {load for load in Load if lanes.has_room(Step("", Kind.CHECK, "", load=load))} == fitting
 
 
+def test_a_step_keeps_the_modules_that_python_has_compiled(tmp_path, run, monkeypatch):
+    monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    monkeypatch.delenv("PYTHONPYCACHEPREFIX", raising=False)
+    (tmp_path / "imported.py").write_text("print('PASSED a')\n")
+    assert run([], Step("imports", Kind.CASES, shlex.join([sys.executable, "-c", "import imported"])))[0] == 0
+    assert list(tmp_path.glob("__pycache__/imported.*.pyc"))
+
+
 def test_a_job_runs_its_steps_and_what_they_need(run):
     every = [Step(name, Kind.CASES, "echo PASSED a", needs=needs, job=job) for name, needs, job in [
         ("build-needed", (), ""), ("build-other", (), ""), ("mine", ("build-needed",), "crash"),
