@@ -104,11 +104,16 @@ venv() {
     mkdir -p "$root/.venv"
     (
         flock 9
-        # Debian's, of [python]. One that comes first in PATH may be older, or built without optimisation.
-        [[ -x "$root/.venv/bin/pip" ]] || /usr/bin/python3 -m venv "$root/.venv"
-        say "installing into .venv: $*"
         # Python compiles what it imports, which is a small part.
-        "$root/.venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile "$@"
+        install=("$root/.venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile)
+        say "installing into .venv: $*"
+        if [[ ! -x "$root/.venv/bin/pip" ]]; then
+            # Debian's, of [python]. One that comes first in PATH may be older, or built without optimisation.
+            /usr/bin/python3 -m venv "$root/.venv"
+            # Debian 12's pip takes twice as long to install the tests' packages.
+            "${install[@]}" pip==26.3.1
+        fi
+        "${install[@]}" "$@"
         touch "$stamp"
     ) 9>"$root/.venv/.lock"
 }
