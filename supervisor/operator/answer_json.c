@@ -66,8 +66,7 @@ static json_t *readers_json(json_t *netd_stats)
     json_t *readers = json_array();
     json_t *checkpoint;
     const char *stat;
-    json_object_foreach(netd_stats, stat, checkpoint)
-    {
+    json_object_foreach (netd_stats, stat, checkpoint) {
         if (strncmp(stat, CHECKPOINT_STAT, strlen(CHECKPOINT_STAT)) != 0)
             continue;
         const char *name = stat + strlen(CHECKPOINT_STAT);
