@@ -4,7 +4,7 @@
 
   <groupId>io.sierradb</groupId>
   <artifactId>sierradb</artifactId>
-  <version>0.1.0</version>
+  <version>0.2.0</version>
   <name>SierraDB client</name>
   <description>A client for the event store SierraDB: commands, projections and workers</description>
   <licenses>

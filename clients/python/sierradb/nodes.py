@@ -25,7 +25,7 @@ from .keys import partition_of
 # A URL overrides these.
 DEFAULT_OPTIONS = {"port": 9090, "socket_connect_timeout": 2.0, "socket_timeout": 5.0, "max_connections": 64}
 FIXED_OPTIONS = {"protocol": 2, "decode_responses": False, "encoding_errors": "surrogateescape"}
-LIBRARY, VERSION = "sierradb-python", "0.2.0"
+LIBRARY, VERSION = "sierradb-python", "0.3.0"
 TABLE_S = 5.0
 SHUN_S_MIN, SHUN_S_MAX = 5.0, 600.0
 

@@ -18,7 +18,7 @@ import type { Command } from "./resp.js";
 import { alarm, now } from "./waiting.js";
 import { ReplyError, Wire } from "./wire.js";
 
-export const VERSION = "0.1.0";
+export const VERSION = "0.2.0";
 // A socket doesn't tell how far a large write has come, so a write gets the time that a slow link would need.
 const UPLOAD_BYTES_PER_MS = 1000;
 const FULL_NODE = /^ERR max number of clients/;

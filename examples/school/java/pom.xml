@@ -17,7 +17,7 @@
     <dependency>
       <groupId>io.sierradb</groupId>
       <artifactId>sierradb</artifactId>
-      <version>0.1.0</version>
+      <version>0.2.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
