@@ -50,6 +50,7 @@ RELEASES = [
     Release("0.3.0", "74b2e0e04362807d747caa19c6f4b0ae6f87f65e"),
     Release("0.4.0", "fa94b0fbdc92186dfd9820f72cf4fefb56af7fe6"),
     Release("0.5.0", "a746e0ef54ac756769346691a73c397ed3252b0c"),
+    Release("0.6.0", "916460df9a58b3ebd721283f5514486a67668fcb"),
 ]
 FIRST, NEWEST = RELEASES[0], RELEASES[-1]
 BY_VERSION = {release.version: release for release in RELEASES}

@@ -58,7 +58,9 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
         case "interface":
             yield case(part, None, interface.check)
         case "directories" if options.quick:
-            paths = dict(archive for release in reversed(RELEASES) for archive in directories.archives(release))
+            # The last directory of each format counts, which is that of its first release, if one wrote it.
+            writers = [*UNRELEASED, *reversed(RELEASES)]
+            paths = dict(archive for writer in writers for archive in directories.archives(writer))
             by_format = {directories.about(paths[name])["format"]: name for name in [*paths, *QUICK_DIRECTORIES]}
             for name in sorted({*by_format.values(), *QUICK_DIRECTORIES}):
                 yield case(name, None, directories.open_and_append, paths[name])
