@@ -1,5 +1,5 @@
-# On a version tag: runs all tests, builds and checks the files of a release, and keeps them as the run's artifact.
-# Nothing is published. deploy/release builds the same files on your machine.
+# On a version tag: waits for the full run, builds and checks the files of a release, and keeps them as the run's
+# artifact. Nothing is published. deploy/release builds the same files on your machine.
 name: Release
 
 on:

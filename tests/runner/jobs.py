@@ -1,37 +1,37 @@
-"""Lists the steps of `tests/run --full`, grouped into jobs that can pass and be repeated by themselves.
+"""Lists the steps of `tests/run --full` and `--soak`, grouped into jobs that can pass and be repeated by themselves.
 
-Each function in JOBS is a job. A step is one command, and `on(BUILD, ...)` makes one that uses that build's programs. A
-job should take at most JOB_MINUTES_MAX (main.py) on 2 CPUs, with its builds. .github/workflows/full.yml lists the jobs,
-too.
+FULL decides a release, so its seeds are fixed, and it should end within two hours. SOAK explores: it runs nightly with
+new seeds, and has all that is too slow for FULL. A job is a function in JOBS. It should take at most
+JOB_MINUTES_MAX (main.py) on 2 CPUs, with its builds. The workflows in .github list the jobs, too.
 
-A step's kind says what its tests are counted as, where CHECK counts none. Its `load` is how many CPUs it keeps busy:
-BACKGROUND gets what others leave, and WAITING half of one. `selection` names its tests, which a rerun may replace. With
-`goal_factor=1`, a test fails if it misses a time goal. Plants are deliberate bugs, which the tests must find."""
-
-import random
+A step is one command, and `on(BUILD, ...)` makes one that uses that build's programs. Its kind says what its tests are
+counted as, where CHECK counts none. Its `load` is how many CPUs it keeps busy: BACKGROUND gets what others leave, and
+WAITING half of one. `selection` names its tests, which a rerun may replace. With `goal_factor=1`, a test fails if it
+misses a time goal. Plants are deliberate bugs, which the tests must find."""
 
 from . import steps
 from .step import RELEASE, SANITIZERS, Load, Step
 from .steps import BACKGROUND, CASES, CHECK, LANGUAGES, PYTEST, SCENARIOS, SEEDS, WAITING, on
 
-# Real processes get a new seed each time, which their logs name.
-SEED = f"--seed {random.SystemRandom().randrange(1, 2**31)}"
+FIXED_SEED = 1
+# In a command, `{seed}` stands for the run's seed. The steps' logs name it.
+SEED = "--seed {seed}"
 SEED_AND_PORT = SEED + " --port {port}"
 TSAN_PROGRAMS = ["link", "shelf", "senders", "threads_test"]
 
 
-def full() -> list[Step]:
-    """A job also runs the steps that its own need."""
-    every = [
+def every(seed: int = FIXED_SEED) -> list[Step]:
+    """Returns the steps of all jobs. A job also runs the steps that its own need."""
+    found = [
         *steps.preparations(SANITIZERS, RELEASE, sections="test test-full cluster clients"),
         Step("install-web", CHECK, "tests/web/run --install", needs=("install",), load=WAITING),
         Step("install-s3", CHECK, "tests/install --s3", load=WAITING),
     ]
     for name, job in JOBS.items():
         for step in job():
-            step.job = name
-            every.append(step)
-    return every
+            step.job, step.command = name, step.command.replace("{seed}", str(seed))
+            found.append(step)
+    return found
 
 
 def cluster() -> list[Step]:
@@ -73,7 +73,10 @@ def crash() -> list[Step]:
 
 
 def wire() -> list[Step]:
-    return [steps.wire("wire-release", RELEASE, needs=("install-s3",))]
+    return [
+        steps.wire("wire-release", RELEASE, needs=("install-s3",)),
+        on(RELEASE, "promises", SEEDS, f"tests/promises/run {SEED_AND_PORT} --seconds 180", load=WAITING),
+    ]
 
 
 def clients() -> list[Step]:
@@ -117,8 +120,6 @@ def libraries() -> list[Step]:
         steps.library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'"),
         steps.library_tests(RELEASE, "libraries-together", "tests/libraries --ignore tests/libraries/conformance"),
         steps.released_programs(RELEASE),
-        *(on(RELEASE, f"libraries-plants-{language}", SCENARIOS, f"tests/libraries/conformance/plants {language}",
-             needs=(f"build-{language}",), load=WAITING) for language in LANGUAGES),
         steps.web_lint(),
     ]
 
@@ -126,23 +127,29 @@ def libraries() -> list[Step]:
 def adapter() -> list[Step]:
     return [
         steps.adapter("adapter-node", RELEASE),
-        on(RELEASE, "adapter-plants", SCENARIOS, "tests/libraries/conformance/plants", load=WAITING),
         steps.adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'"),
         Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), load=BACKGROUND),
     ]
 
 
-def simulation() -> list[Step]:
+def plants() -> list[Step]:
     return [
-        on(RELEASE, "sim", SEEDS, "tests/sim/run --verbose --seeds 500 --corpus", load=BACKGROUND),
-        on(RELEASE, "sim-nodes", SEEDS, "tests/sim/run --nodes --verbose --seeds 500", load=BACKGROUND),
-        on(RELEASE, "sim-workers", SEEDS, "tests/sim/run --workers --verbose --seeds 500", load=BACKGROUND),
-        on(RELEASE, "sim-split", SEEDS, "tests/sim/run --nodes --verbose --with split --seeds 200", load=BACKGROUND),
-        on(RELEASE, "sim-archive", SEEDS, "tests/sim/run --archive --verbose --seeds 1000", load=BACKGROUND),
-        on(RELEASE, "sim-determinism", SEEDS, "tests/sim/run --verbose --seeds 50 --check-determinism",
-           load=BACKGROUND),
-        on(RELEASE, "sim-nodes-determinism", SEEDS, "tests/sim/run --nodes --verbose --seeds 10 --check-determinism",
-           load=BACKGROUND),
+        *(on(RELEASE, f"libraries-plants-{language}", SCENARIOS, f"tests/libraries/conformance/plants {language}",
+             needs=(f"build-{language}",), load=WAITING) for language in LANGUAGES),
+        on(RELEASE, "adapter-plants", SCENARIOS, "tests/libraries/conformance/plants", load=WAITING),
+    ]
+
+
+def simulation() -> list[Step]:
+    run = f"tests/sim/run --verbose {SEED}"
+    return [
+        on(RELEASE, "sim", SEEDS, f"{run} --seeds 500 --corpus", load=BACKGROUND),
+        on(RELEASE, "sim-nodes", SEEDS, f"{run} --nodes --seeds 500", load=BACKGROUND),
+        on(RELEASE, "sim-workers", SEEDS, f"{run} --workers --seeds 500", load=BACKGROUND),
+        on(RELEASE, "sim-split", SEEDS, f"{run} --nodes --with split --seeds 200", load=BACKGROUND),
+        on(RELEASE, "sim-archive", SEEDS, f"{run} --archive --seeds 1000", load=BACKGROUND),
+        on(RELEASE, "sim-determinism", SEEDS, f"{run} --seeds 50 --check-determinism", load=BACKGROUND),
+        on(RELEASE, "sim-nodes-determinism", SEEDS, f"{run} --nodes --seeds 10 --check-determinism", load=BACKGROUND),
         on(RELEASE, "sim-scale", CHECK, "tests/sim/scale --nodes 10 --seconds 5 --rate 500 --kills 5 --power-cuts 2",
            load=BACKGROUND),
         # Segments fill up all the time, and ticks are so rare that an append which waits for one is too slow.
@@ -156,6 +163,12 @@ def models() -> list[Step]:
         on(RELEASE, "sim-plants", CASES, "tests/sim/run --verbose --self-test", load=BACKGROUND),
         on(RELEASE, "sim-archive-plants", CASES, "tests/sim/run --archive --verbose --self-test", load=BACKGROUND),
         on(RELEASE, "sim-nodes-plants", CASES, "tests/sim/run --nodes --verbose --self-test", load=BACKGROUND),
+    ]
+
+
+def protocols() -> list[Step]:
+    """Model checking reads no product code, so it runs when tests/model changes."""
+    return [
         Step("model", CASES, "tests/model/run", needs=("install",), load=BACKGROUND),
         Step("model-positions", CASES, "tests/model/positions.py", load=BACKGROUND),
         Step("model-transactions", CASES, "tests/model/transactions.py", load=BACKGROUND),
@@ -173,6 +186,15 @@ def mutations() -> list[Step]:
 def units() -> list[Step]:
     return [
         steps.unit("unit-release", RELEASE),
+        *steps.checks(RELEASE, "tests/lint"),
+        on(RELEASE, "instructions", CHECK, "tests/bench/instructions", load=WAITING),
+        on(RELEASE, "instructions-measuring", CHECK, "tests/bench/measuring", load=WAITING),
+        Step("manual", CHECK, "tests/manual/run", needs=("install",), load=BACKGROUND),
+    ]
+
+
+def fuzzers() -> list[Step]:
+    return [
         steps.unit("unit-asan", SANITIZERS),
         Step("build-fuzz", CHECK, "tests/fuzz/run --build-only", needs=("install",)),
         Step("fuzz", CASES, "tests/fuzz/run --seconds 30", needs=("build-fuzz",)),
@@ -182,12 +204,8 @@ def units() -> list[Step]:
 
 
 def analysis() -> list[Step]:
-    return [
-        *steps.checks(RELEASE, "env -u JOBS tests/lint --full"),  # on all CPUs
-        on(RELEASE, "instructions", CHECK, "tests/bench/instructions", load=WAITING),
-        on(RELEASE, "instructions-measuring", CHECK, "tests/bench/measuring", load=WAITING),
-        Step("manual", CHECK, "tests/manual/run", needs=("install",), load=BACKGROUND),
-    ]
+    """The analyser takes all CPUs."""
+    return [Step("lint-analyser", CHECK, "env -u JOBS tests/lint --full", needs=("install-packages",), load=BACKGROUND)]
 
 
 def platforms() -> list[Step]:
@@ -216,5 +234,8 @@ def tsan(programs: list[str]) -> list[Step]:
 
 
 JOBS = {job.__name__: job for job in (cluster, endurance, crash, wire, clients, threads, sanitizers, sanitizers2,
-                                      libraries, adapter, simulation, models, mutations, units, analysis, platforms,
-                                      containers)}
+                                      libraries, adapter, plants, simulation, models, protocols, mutations, units,
+                                      fuzzers, analysis, platforms, containers)}
+FULL = ["cluster", "crash", "wire", "clients", "libraries", "adapter", "simulation", "units"]
+# The jobs of FULL that draw their faults from the seed run in SOAK, too.
+SOAK = ["cluster", "crash", "simulation", *(name for name in JOBS if name not in (*FULL, "protocols"))]

@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import random
 import shlex
 import signal
 import sys
@@ -23,11 +24,12 @@ JOB_MINUTES_MAX = 45
 def parser() -> argparse.ArgumentParser:
     made = argparse.ArgumentParser(prog="tests/run", description=__doc__)
     modes = made.add_mutually_exclusive_group()
-    modes.add_argument("--full", action="store_true", help="all tests, not only the short run")
-    modes.add_argument("--job", action="append", choices=jobs.JOBS, metavar="JOB",
-                       help=f"a part of --full; may be repeated: {', '.join(jobs.JOBS)}")
+    modes.add_argument("--full", action="store_true", help="the tests that decide a release, with fixed seeds")
+    modes.add_argument("--soak", action="store_true", help="the nightly tests: new seeds, and all that --full omits")
     modes.add_argument("--goals", action="store_true", help=argparse.SUPPRESS)  # tests/bench/goals
     modes.add_argument("--libraries", action="store_true", help=argparse.SUPPRESS)  # tests/libraries/run
+    made.add_argument("--job", action="append", choices=jobs.JOBS, metavar="JOB",
+                      help=f"a part of --full or --soak; may be repeated: {', '.join(jobs.JOBS)}")
     made.add_argument("--changed", nargs="?", const="HEAD", metavar="REV",
                       help="only the steps that the changes since REV touch, committed or not (default: HEAD)")
     made.add_argument("--only", action="append", metavar="STEP",
@@ -41,22 +43,23 @@ def parser() -> argparse.ArgumentParser:
 def choose(every: list[Step], options: argparse.Namespace) -> list[Step]:
     """Returns the steps that the options name, with those that they need."""
     wanted = [step for step in every if not step.is_named("install") and not step.is_named("build")]
+    paths = changed_paths(options.changed) if options.changed else []
     if options.only:
         if unknown := [name for name in options.only if not any(step.is_named(name) for step in every)]:
             sys.exit(f"no step {unknown[0]}; there are: {' '.join(step.name for step in every)}"
-                     + ("" if options.full else "\ntests/run --full --list shows more"))
+                     + ("" if options.full else "\ntests/run --full --list and --soak --list show more"))
         wanted = [step for step in every if any(map(step.is_named, options.only))]
     if options.job:
         wanted = [step for step in wanted if step.job in options.job]
         if not wanted:
-            sys.exit(f"the job {options.job[0]} has no step {options.only[0]}; tests/run --full --list shows each job")
-    if options.changed:
-        try:
-            paths = changes.changed_since(options.changed)
-        except changes.NoRevision as error:
-            sys.exit(f"--changed {options.changed}: {error}")
-        if not paths:
-            sys.exit(f"nothing has changed since {options.changed}: name an older revision, such as --changed HEAD~1")
+            sys.exit(f"the job {options.job[0]} has no step {options.only[0]}; add --list, and leave out --only")
+    elif options.full:
+        names = jobs.SOAK if options.soak else jobs.FULL
+        if any(path.startswith("tests/model/") for path in paths):
+            names = [*names, "protocols"]
+        # A step that only the other mode has can still be run by its name.
+        wanted = [step for step in wanted if step.job in ("", *names) or step.name in (options.only or ())] or wanted
+    if paths:
         wanted = changes.narrow(wanted, paths)
     names = {step.name for step in wanted}
     while missing := {need for step in every if step.name in names for need in step.needs} - names:
@@ -64,10 +67,22 @@ def choose(every: list[Step], options: argparse.Namespace) -> list[Step]:
     return [step for step in every if step.name in names]
 
 
+def changed_paths(revision: str) -> list[str]:
+    try:
+        paths = changes.changed_since(revision)
+    except changes.NoRevision as error:
+        sys.exit(f"--changed {revision}: {error}")
+    if not paths:
+        sys.exit(f"nothing has changed since {revision}: name an older revision, such as --changed HEAD~1")
+    return paths
+
+
 def main() -> int:
     options = parser().parse_args()
-    options.full |= bool(options.job)
-    every = steps.goals() if options.goals else jobs.full() if options.full else \
+    options.soak |= bool(options.job) and not options.full and set(options.job).isdisjoint(jobs.FULL)
+    options.full |= bool(options.job) or options.soak  # both modes judge their steps alike
+    seed = random.SystemRandom().randrange(1, 2**30) if options.soak else jobs.FIXED_SEED
+    every = steps.goals() if options.goals else jobs.every(seed) if options.full else \
         steps.libraries() if options.libraries else steps.short()
     port = PORT_FIRST
     for step in every:

@@ -62,7 +62,7 @@ class Step:
     minutes: int = 60
     goal_factor: int | None = None
 
-    job: str = ""  # of the full run
+    job: str = ""  # of --full or --soak
     port: int = 0
     state: str = "waiting"  # then running, and passed or failed
     tests: list[Test] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""Lists the steps of the short run of tests/run and of its smaller modes. Those of --full are in jobs.py.
+"""Lists the steps of the short run of tests/run and of its smaller modes. The others are in jobs.py.
 
 A step is one command, and `on(BUILD, ...)` makes one that uses that build's programs. Steps start in the order of their
 list. What others need comes first, then the longest, so that no CPU is idle at the end.

@@ -3,11 +3,12 @@
 A `Step` is a command that prints PASSED and FAILED lines, and `Lanes` schedules steps by their dependencies and CPU
 `Load`. A step whose only failures are timeouts is rerun once. A successful rerun passes the short run, but still fails
 --full and --goals. A "goal" is a time limit in a test: the short run ignores it, --full allows five times as much, and
---goals enforces it. A "job" is the share of the full run that one CI job runs.
+--goals enforces it. A "job" is the share of --full or --soak that one CI job runs.
 
 A step of the kind CHECK, such as a build, can fail the run but isn't counted as a test. If a step has a `selection`,
 its failed tests can be rerun singly, and otherwise the whole step is. `minutes` is its time limit."""
 
+import json
 import os
 import re
 import select
@@ -40,8 +41,8 @@ def run(monkeypatch, capsys):
     monkeypatch.setattr(signal, "signal", lambda *_: None)
 
     def with_steps(options, *every):
-        for module, mode in (main.steps, "short"), (jobs, "full"), (main.steps, "goals"):
-            monkeypatch.setattr(module, mode, lambda: list(every))
+        for module, mode in (main.steps, "short"), (jobs, "every"), (main.steps, "goals"):
+            monkeypatch.setattr(module, mode, lambda *_: list(every))
         monkeypatch.setattr(sys, "argv", ["tests/run", *options])
         return main.main(), capsys.readouterr().out.splitlines()
 
@@ -177,7 +178,7 @@ def test_a_job_runs_its_steps_and_what_they_need(run):
         run(["--job", "crash", "--only", "other"], *every)
 
 
-@pytest.mark.parametrize("mode", [short, libraries, goals, jobs.full])
+@pytest.mark.parametrize("mode", [short, libraries, goals, jobs.every])
 def test_steps_name_only_files_and_steps_that_exist(mode):
     """Most steps run only at night, so this is the first to notice a file that has moved. No shell runs a step's
     command, so a pattern is no file either. Two steps of one name would share their log."""
@@ -189,7 +190,48 @@ def test_steps_name_only_files_and_steps_that_exist(mode):
     assert len(names) == len(set(names))
 
 
-def test_the_workflow_runs_every_job_and_a_release_waits_for_it():
-    full, release = (Path(steps.ROOT, ".github/workflows", name).read_text() for name in ("full.yml", "release.yml"))
-    assert re.findall(r"\w+", re.search(r"job: \[([^]]*)", full)[1]) == list(jobs.JOBS)
+@pytest.fixture
+def listed(monkeypatch, capsys):
+    """Returns listed(*options), which maps the steps that tests/run would run to their commands."""
+
+    def with_options(*options):
+        monkeypatch.setattr(sys, "argv", ["tests/run", "--list", *options])
+        assert main.main() == 0
+        return dict(line.split(None, 1) for line in capsys.readouterr().out.splitlines())
+
+    return with_options
+
+
+def test_no_step_is_left_out_of_both_long_runs_but_model_checking(listed):
+    left_out = {step.name for step in jobs.every()} - {*listed("--full"), *listed("--soak")}
+    assert left_out == {step.name for step in jobs.protocols()}
+
+
+def test_the_full_run_repeats_its_seeds_and_the_soak_draws_new_ones(listed):
+    full, soak = listed("--full"), listed("--soak")
+    assert full == listed("--full") and "build-sanitizers" not in full
+    assert listed("--job", "cluster")["cluster-1"] == full["cluster-1"]
+    assert all(soak[name] != full[name] for name in ("cluster-1", "crash-kills", "upgrade", "sim", "sim-nodes"))
+    assert listed("--job", "endurance")["promises-node"] != listed("--job", "endurance")["promises-node"]
+
+
+@pytest.mark.parametrize("path, checks_models", [("tests/model/bucket.pml", True), ("common/buf.c", False)])
+def test_models_are_checked_when_they_change(listed, monkeypatch, path, checks_models):
+    monkeypatch.setattr(main.changes, "changed_since", lambda _: [path])
+    assert ("model-large" in listed("--full", "--changed")) == checks_models
+
+
+def test_a_step_of_the_soak_runs_with_full_only_by_its_own_name(listed):
+    assert "sim-plants" in listed("--full", "--only", "sim-plants")
+    assert "sim-plants" not in listed("--full", "--only", "sim")
+
+
+def test_the_workflows_run_every_job_and_a_release_waits_for_the_full_run():
+    def workflow(name):
+        return Path(steps.ROOT, ".github/workflows", f"{name}.yml").read_text()
+
+    for name, expected in ("full", jobs.FULL), ("soak", jobs.SOAK), ("protocols", ["protocols"]):
+        assert json.loads(re.search(r"jobs: >-\s+(\[[^]]*])", workflow(name))[1]) == expected
+    assert "mode: --soak\n" in workflow("soak") and "tests/model/**" in workflow("protocols")
+    release = workflow("release")
     assert "  tests:\n    uses: ./.github/workflows/full.yml\n" in release and "    needs: tests\n" in release
