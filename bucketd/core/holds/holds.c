@@ -1,7 +1,7 @@
 /* The lock table of a bucket, which every replica derives from its log. A *hold* is one open
- * prepare of a two-phase commit. Its *claims* are the hashes of what it locks: partition keys,
+ * prepare of a two-phase commit. It has a *lock* for each of its claims (claim.h): partition keys,
  * streams' names, event ids that a client has chosen, and the consumer groups' pending events that
- * it acknowledges (*acks*). A collision of hashes only locks too much. A hold follows its entries:
+ * it acknowledges (*acks*). A hold follows its entries:
  *
  * 1. Its ENTRY_PREPARE adds it, with a copy of its keys and acks after its struct.
  * 2. Its ENTRY_SETTLED sets settled_idx, which takes it out of the view HOLDS_NEWEST, by which the
@@ -22,24 +22,24 @@
 #include "common/partition_map.h"
 #include "proto/messages.h"
 
-/* One thing that is held. Its hash is the entry's key. */
-struct claim {
-    struct hash_entry entry;
+struct lock {
+    struct hash_entry entry; /* must be the first member */
     struct hold *hold;
+    struct claim claim; /* Its spans point into the hold. */
+    bool is_of_part;    /* The hold has events for what is claimed. */
 };
 
-/* A key is claimed as CLAIM_PART if it has events, otherwise as CLAIM_KEY. */
-enum claim_kind { CLAIM_PART, CLAIM_KEY, CLAIM_STREAM, CLAIM_EVENT, CLAIM_ACK };
-
-static void make_claims(struct holds *holds, struct hold *hold);
-static void list_claims(struct holds *holds, struct hold *hold, struct claim *room);
-static void list_part(struct holds *holds, struct hold *hold, struct claim *room,
-                      const struct rec_prepared_key *key);
-static void claim(struct holds *holds, struct hold *hold, struct claim *room, uint64_t hash);
+static void make_locks(struct holds *holds, struct hold *hold);
+static void list_locks(struct holds *holds, struct hold *hold);
+static void list_part(struct holds *holds, struct hold *hold, const struct rec_prepared_key *key);
+static void add_lock(struct holds *holds, struct hold *hold, const struct claim *claim,
+                     bool is_of_part);
 static void set_settled(struct holds *holds, struct hold *hold, uint64_t idx);
 static void drop(struct holds *holds, struct hold *hold);
 static void unlink_hold(struct holds *holds, struct hold *hold);
-static struct hold *claimant(const struct holds *holds, enum holds_view view, uint64_t hash);
+static uint64_t part_of(const struct holds *holds, const struct claim *claim);
+static const struct lock *find_lock(const struct holds *holds, const struct claim *claim,
+                                    const struct lock *after);
 
 static uint64_t bytes_of(const struct hold *hold)
 {
@@ -53,24 +53,9 @@ static bool is_in(const struct holds *holds, enum holds_view view, const struct 
     return view == HOLDS_NEWEST ? hold->settled_idx == 0 : hold->idx <= holds->commit_idx;
 }
 
-static uint64_t hash_of(const struct holds *holds, enum claim_kind kind, uint32_t partition,
-                        struct span bytes)
+static uint64_t hash_of_id(const struct holds *holds, const struct uuid *transaction_id)
 {
-    return XXH3_64bits_withSeed(bytes.ptr, bytes.len,
-                                holds->claims.seed + ((uint64_t)kind << 32 | partition));
-}
-
-static uint64_t hash_of_id(const struct holds *holds, enum claim_kind kind, const struct uuid *id)
-{
-    return hash_of(holds, kind, 0, span_of(id, sizeof *id));
-}
-
-static uint64_t hash_of_place(const struct holds *holds, struct span key, struct span group,
-                              struct group_place place)
-{
-    uint64_t hash = hash_of(holds, CLAIM_ACK, place.partition, key);
-    hash = XXH3_64bits_withSeed(group.ptr, group.len, hash);
-    return XXH3_64bits_withSeed(&place.number, sizeof place.number, hash);
+    return XXH3_64bits_withSeed(transaction_id, sizeof *transaction_id, holds->by_id.seed);
 }
 
 static struct span copy_to(uint8_t *to, struct span bytes)
@@ -80,15 +65,10 @@ static struct span copy_to(uint8_t *to, struct span bytes)
     return span_of(to, bytes.len);
 }
 
-static uint64_t idx_of(const struct hold *hold)
-{
-    return hold != NULL ? hold->idx : 0;
-}
-
 void holds_init(struct holds *holds, struct env *env, const struct wal *wal, uint64_t hash_seed)
 {
     *holds =
-        (struct holds){.env = env, .wal = wal, .by_id.seed = hash_seed, .claims.seed = hash_seed};
+        (struct holds){.env = env, .wal = wal, .by_id.seed = hash_seed, .locks.seed = hash_seed};
     TAILQ_INIT(&holds->all);
     TAILQ_INIT(&holds->settled);
 }
@@ -110,7 +90,7 @@ void holds_open(struct holds *holds)
     holds->lost = holds->incomplete || holds->unreadable > 0;
     for (struct hold *hold = TAILQ_FIRST(&holds->all); hold != NULL;
          hold = TAILQ_NEXT(hold, by_age))
-        make_claims(holds, hold);
+        make_locks(holds, hold);
 }
 
 /* --- following the log --- */
@@ -169,8 +149,7 @@ void holds_add(struct holds *holds, uint64_t idx, struct lsn at, const struct pr
     uint8_t *copy = (uint8_t *)(hold + 1);
     hold->prepare.keys = copy_to(copy, prepare->keys);
     hold->prepare.acks = copy_to(copy + prepare->keys.len, prepare->acks);
-    hash_index_add(&holds->by_id, &hold->by_id,
-                   hash_of_id(holds, CLAIM_KEY, &prepare->transaction_id));
+    hash_index_add(&holds->by_id, &hold->by_id, hash_of_id(holds, &prepare->transaction_id));
     TAILQ_INSERT_TAIL(&holds->all, hold, by_age);
     if (holds->uncommitted == NULL)
         holds->uncommitted = hold;
@@ -179,70 +158,76 @@ void holds_add(struct holds *holds, uint64_t idx, struct lsn at, const struct pr
     holds->room += prepare_settle_bound(&hold->prepare);
     holds->unreadable += unreadable;
     if (holds->is_open)
-        make_claims(holds, hold);
+        make_locks(holds, hold);
 }
 
-/* Claims aren't made during recovery, which meets mostly prepares that are settled a moment
+/* Locks aren't made during recovery, which meets mostly prepares that are settled a moment
  * later. */
-static void make_claims(struct holds *holds, struct hold *hold)
+static void make_locks(struct holds *holds, struct hold *hold)
 {
     struct hold counted = {.prepare = hold->prepare};
     hold->known_ns = holds->env->ops->now_ns(holds->env);
-    list_claims(holds, &counted, NULL);
-    if (counted.claim_count == 0)
+    list_locks(holds, &counted);
+    if (counted.lock_count == 0)
         return;
-    hold->claims = malloc(counted.claim_count * sizeof *hold->claims);
-    ASSERT(hold->claims != NULL);
-    list_claims(holds, hold, hold->claims);
+    hold->locks = malloc(counted.lock_count * sizeof *hold->locks);
+    ASSERT(hold->locks != NULL);
+    list_locks(holds, hold);
 }
 
-/* Counts the hold's keys and claims. If `room` isn't NULL, it also makes the claims there. */
-static void list_claims(struct holds *holds, struct hold *hold, struct claim *room)
+/* Counts the hold's keys and locks. If `locks` isn't NULL, it also makes the locks there. */
+static void list_locks(struct holds *holds, struct hold *hold)
 {
     struct rec_prepared_key key;
     for (struct span keys = hold->prepare.keys; rec_next_prepared_key(&keys, &key) == ERR_OK;) {
         hold->key_count++;
         hold->has_parts |= key.count > 0;
-        claim(holds, hold, room,
-              hash_of_id(holds, key.count > 0 ? CLAIM_PART : CLAIM_KEY, &key.partition_key));
-        list_part(holds, hold, room, &key);
+        add_lock(holds, hold, &(struct claim){.kind = CLAIM_KEY, .id = key.partition_key},
+                 key.count > 0);
+        list_part(holds, hold, &key);
     }
     struct rec_group_acks acks;
-    struct group_place place;
     for (struct span list = hold->prepare.acks; rec_next_group_acks(&list, &acks) == ERR_OK;) {
-        while (place_next(&acks.places, &place))
-            claim(holds, hold, room, hash_of_place(holds, acks.key, acks.group, place));
+        struct claim claim = {.kind = CLAIM_PLACE, .name = acks.key, .group = acks.group};
+        while (place_next(&acks.places, &claim.place))
+            add_lock(holds, hold, &claim, false);
     }
 }
 
-static void list_part(struct holds *holds, struct hold *hold, struct claim *room,
-                      const struct rec_prepared_key *key)
+static void list_part(struct holds *holds, struct hold *hold, const struct rec_prepared_key *key)
 {
     uint32_t partition = uuid_hash(&key->partition_key) % wal_settings(holds->wal)->partition_count;
+    struct claim stream = {.kind = CLAIM_STREAM, .place.partition = partition};
     struct rec_new_event event;
-    struct span before = {0};
     for (struct span events = key->events; rec_next_new_event(&events, &event) == ERR_OK;) {
-        if (before.ptr == NULL || !span_equal(event.stream, before))
-            claim(holds, hold, room, hash_of(holds, CLAIM_STREAM, partition, event.stream));
+        const bool is_new = stream.name.ptr == NULL || !span_equal(event.stream, stream.name);
+        stream.name = event.stream;
+        if (is_new)
+            add_lock(holds, hold, &stream, true);
         if (key->flags & APPEND_GIVEN_ID)
-            claim(holds, hold, room, hash_of_id(holds, CLAIM_EVENT, &event.event_id));
-        before = event.stream;
+            add_lock(holds, hold, &(struct claim){.kind = CLAIM_EVENT, .id = event.event_id}, true);
     }
 }
 
-/* A repeated claim takes no second entry, which keeps the index's chains short. */
-static void claim(struct holds *holds, struct hold *hold, struct claim *room, uint64_t hash)
+/* A repeated claim takes no second lock, which keeps the index's chains short. */
+static void add_lock(struct holds *holds, struct hold *hold, const struct claim *claim,
+                     bool is_of_part)
 {
-    if (room != NULL) {
-        for (struct hash_entry *entry = hash_index_first(&holds->claims, hash); entry != NULL;
+    if (hold->locks != NULL) {
+        const uint64_t hash = claim_hash(holds->locks.seed, claim);
+        for (struct hash_entry *entry = hash_index_first(&holds->locks, hash); entry != NULL;
              entry = hash_index_next(entry)) {
-            if (((struct claim *)entry)->hold == hold)
+            struct lock *lock = (struct lock *)entry;
+            if (lock->hold == hold && claim_compare(&lock->claim, claim) == 0) {
+                lock->is_of_part |= is_of_part;
                 return;
+            }
         }
-        room[hold->claim_count].hold = hold;
-        hash_index_add(&holds->claims, &room[hold->claim_count].entry, hash);
+        struct lock *lock = &hold->locks[hold->lock_count];
+        *lock = (struct lock){.hold = hold, .claim = *claim, .is_of_part = is_of_part};
+        hash_index_add(&holds->locks, &lock->entry, hash);
     }
-    hold->claim_count++;
+    hold->lock_count++;
 }
 
 /* Marks the hold as settled by this entry. An idx of 0 undoes that. */
@@ -277,9 +262,9 @@ static void unlink_hold(struct holds *holds, struct hold *hold)
     holds->room -= prepare_settle_bound(&hold->prepare);
     if (holds->uncommitted == hold)
         holds->uncommitted = TAILQ_NEXT(hold, by_age);
-    for (uint32_t i = 0; i < hold->claim_count; i++)
-        hash_index_remove(&holds->claims, &hold->claims[i].entry);
-    free(hold->claims);
+    for (uint32_t i = 0; i < hold->lock_count; i++)
+        hash_index_remove(&holds->locks, &hold->locks[i].entry);
+    free(hold->locks);
     holds->unreadable -= hold->unreadable;
     holds->lost = holds->incomplete || holds->unreadable > 0;
     hash_index_remove(&holds->by_id, &hold->by_id);
@@ -300,7 +285,7 @@ uint64_t holds_count_either(const struct holds *holds)
 struct hold *holds_find(const struct holds *holds, enum holds_view view,
                         const struct uuid *transaction_id)
 {
-    uint64_t hash = hash_of_id(holds, CLAIM_KEY, transaction_id);
+    uint64_t hash = hash_of_id(holds, transaction_id);
     for (struct hash_entry *entry = hash_index_first(&holds->by_id, hash); entry != NULL;
          entry = hash_index_next(entry)) {
         struct hold *hold = (struct hold *)((char *)entry - offsetof(struct hold, by_id));
@@ -318,45 +303,31 @@ struct hold *holds_next(const struct holds *holds, enum holds_view view, const s
     return hold;
 }
 
-struct hold *holds_of_key(const struct holds *holds, const struct uuid *partition_key)
+struct hold *holds_of_claim(const struct holds *holds, const struct claim *claim)
 {
-    struct hold *hold = claimant(holds, HOLDS_NEWEST, hash_of_id(holds, CLAIM_PART, partition_key));
-    if (hold != NULL)
-        return hold;
-    return claimant(holds, HOLDS_NEWEST, hash_of_id(holds, CLAIM_KEY, partition_key));
-}
-
-struct hold *holds_of_stream(const struct holds *holds, uint32_t partition, struct span name)
-{
-    return claimant(holds, HOLDS_NEWEST, hash_of(holds, CLAIM_STREAM, partition, name));
-}
-
-struct hold *holds_of_event(const struct holds *holds, const struct uuid *event_id)
-{
-    return claimant(holds, HOLDS_NEWEST, hash_of_id(holds, CLAIM_EVENT, event_id));
-}
-
-struct hold *holds_of_place(const struct holds *holds, struct span key, struct span group,
-                            struct group_place place)
-{
-    return claimant(holds, HOLDS_NEWEST, hash_of_place(holds, key, group, place));
+    for (const struct lock *lock = NULL; (lock = find_lock(holds, claim, lock)) != NULL;) {
+        if (is_in(holds, HOLDS_NEWEST, lock->hold))
+            return lock->hold;
+    }
+    return NULL;
 }
 
 /* The next four functions serve reads, which wait for a hold whose events they might miss. They
  * return its prepare's index, or 0. */
 uint64_t holds_part_of_key(const struct holds *holds, const struct uuid *partition_key)
 {
-    return idx_of(claimant(holds, HOLDS_COMMITTED, hash_of_id(holds, CLAIM_PART, partition_key)));
+    return part_of(holds, &(struct claim){.kind = CLAIM_KEY, .id = *partition_key});
 }
 
 uint64_t holds_part_of_stream(const struct holds *holds, uint32_t partition, struct span name)
 {
-    return idx_of(claimant(holds, HOLDS_COMMITTED, hash_of(holds, CLAIM_STREAM, partition, name)));
+    const struct claim claim = {.kind = CLAIM_STREAM, .name = name, .place.partition = partition};
+    return part_of(holds, &claim);
 }
 
 uint64_t holds_part_of_event(const struct holds *holds, const struct uuid *event_id)
 {
-    return idx_of(claimant(holds, HOLDS_COMMITTED, hash_of_id(holds, CLAIM_EVENT, event_id)));
+    return part_of(holds, &(struct claim){.kind = CLAIM_EVENT, .id = *event_id});
 }
 
 uint64_t holds_oldest_part(const struct holds *holds)
@@ -364,16 +335,26 @@ uint64_t holds_oldest_part(const struct holds *holds)
     const struct hold *hold = holds_next(holds, HOLDS_COMMITTED, NULL);
     while (hold != NULL && !hold->has_parts)
         hold = holds_next(holds, HOLDS_COMMITTED, hold);
-    return idx_of(hold);
+    return hold != NULL ? hold->idx : 0;
 }
 
-static struct hold *claimant(const struct holds *holds, enum holds_view view, uint64_t hash)
+static uint64_t part_of(const struct holds *holds, const struct claim *claim)
 {
-    for (struct hash_entry *entry = hash_index_first(&holds->claims, hash); entry != NULL;
-         entry = hash_index_next(entry)) {
-        struct hold *hold = ((struct claim *)entry)->hold;
-        if (is_in(holds, view, hold))
-            return hold;
+    for (const struct lock *lock = NULL; (lock = find_lock(holds, claim, lock)) != NULL;) {
+        if (lock->is_of_part && is_in(holds, HOLDS_COMMITTED, lock->hold))
+            return lock->hold->idx;
     }
-    return NULL;
+    return 0;
+}
+
+/* Goes through the locks of a claim, in either view; `after` begins as NULL. */
+static const struct lock *find_lock(const struct holds *holds, const struct claim *claim,
+                                    const struct lock *after)
+{
+    const struct hash_entry *entry =
+        after != NULL ? hash_index_next(&after->entry)
+                      : hash_index_first(&holds->locks, claim_hash(holds->locks.seed, claim));
+    while (entry != NULL && claim_compare(&((const struct lock *)entry)->claim, claim) != 0)
+        entry = hash_index_next(entry);
+    return (const struct lock *)entry;
 }

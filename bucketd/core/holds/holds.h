@@ -3,17 +3,14 @@
  *
  * Every replica has one set of holds, which two *views* filter: by the committed entries, or by
  * all. A hold knows the idx of its ENTRY_PREPARE and of its ENTRY_SETTLED, so a truncation only
- * undoes those two.
- *
- * Locks are found by a 64-bit hash with a random seed. A collision makes a request wait for a hold
- * that it doesn't need, and nothing worse. */
+ * undoes those two. */
 #pragma once
 
 #include <sys/queue.h>
 
+#include "bucketd/core/holds/claim.h"
 #include "bucketd/core/log/prepare.h"
 #include "common/hash_index.h"
-#include "proto/groups.h"
 
 enum holds_view {
     HOLDS_COMMITTED, /* the committed entries: reads go by these, on every replica */
@@ -21,7 +18,7 @@ enum holds_view {
     HOLDS_EITHER,    /* the holds of both, since a request may wait for each: operators see these */
 };
 
-struct claim;
+struct lock;
 
 /* A hold is valid until the next commit or truncation. Only `told_ns` may be written from
  * outside. */
@@ -33,10 +30,10 @@ struct hold {
     struct lsn at;             /* where the prepare stood when it was met */
     uint64_t known_ns;         /* when this replica met it */
     uint64_t told_ns;          /* when the leader last reported the hold as overdue */
-    uint32_t key_count, claim_count;
+    uint32_t key_count, lock_count;
     bool has_parts;  /* Some key has events. */
     bool unreadable; /* The entry is corrupt, so the hold looks emptied, and may lock any key. */
-    struct claim *claims;
+    struct lock *locks;
     struct hash_entry by_id;
     TAILQ_ENTRY(hold) by_age;
     TAILQ_ENTRY(hold) by_end; /* while it has a settled_idx */
@@ -57,7 +54,7 @@ struct holds {
     TAILQ_HEAD(hold_list, hold) all;  /* sorted by idx */
     struct hold_list settled;         /* sorted by settled_idx */
     struct hold *uncommitted;         /* the first hold in `all` that isn't committed */
-    struct hash_index by_id, claims;
+    struct hash_index by_id, locks;
     uint64_t commit_idx;
     /* the number of holds in HOLDS_NEWEST, and the size of their keys and acks */
     uint64_t count, bytes;
@@ -99,15 +96,9 @@ struct hold *holds_find(const struct holds *holds, enum holds_view view,
 /* Goes through a view, the oldest hold first; `after` begins as NULL. */
 struct hold *holds_next(const struct holds *holds, enum holds_view view, const struct hold *after);
 
-/* The next four search HOLDS_NEWEST. This one finds the hold of a key, written or not. */
-struct hold *holds_of_key(const struct holds *holds, const struct uuid *partition_key);
-/* Finds the hold with an event for a stream of this name in this partition, under any key. */
-struct hold *holds_of_stream(const struct holds *holds, uint32_t partition, struct span name);
-/* Finds the hold with an event of this id, in a key with APPEND_GIVEN_ID. */
-struct hold *holds_of_event(const struct holds *holds, const struct uuid *event_id);
-/* Finds the hold that acknowledges this pending event. `key` and `group` are as in group_acks. */
-struct hold *holds_of_place(const struct holds *holds, struct span key, struct span group,
-                            struct group_place place);
+/* Finds the hold in HOLDS_NEWEST that has the claim. A hold has its keys, written or not, the
+ * streams of its events, their ids if the key has APPEND_GIVEN_ID, and what it acknowledges. */
+struct hold *holds_of_claim(const struct holds *holds, const struct claim *claim);
 
 /* Returns the idx of the committed prepare that has a part for this key, or 0. A read waits until
  * the result changes. */

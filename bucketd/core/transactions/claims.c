@@ -7,28 +7,20 @@
  *
  * A prepare holds all its claims, so nothing can make its events unfit to be stored before it is
  * settled. For the same reason a transaction must not claim anything twice: claims_problem sorts
- * the hashes of its claims, and looks for equal neighbours. */
+ * its claims, and looks for equal neighbours. */
 #include "bucketd/core/transactions/transactions.h"
 
 #include <stdlib.h>
-#include <xxhash.h>
 
 struct visit {
     bool (*each)(void *ctx, const struct claim *claim);
     void *ctx;
 };
 
-/* A claim, and which key of the transaction makes it. Only one key's events may share a stream. */
-struct sighting {
-    uint64_t hash;
-    uint32_t owner;
-    enum claim_kind kind;
-};
-
 struct census {
     const struct transactions *transactions;
     const struct hold *own;
-    struct buf sightings;
+    struct buf claims; /* struct claim */
     enum claim_kind last;
 };
 
@@ -37,7 +29,7 @@ static bool of_deletion(const struct visit *visit, const struct msg_append_req *
 static bool of_acks(const struct visit *visit, struct span list);
 static bool is_not_own(void *ctx, const struct claim *claim);
 static bool note(void *ctx, const struct claim *claim);
-static int compare_sightings(const void *a, const void *b);
+static int compare_claims(const void *a, const void *b);
 
 /* Stops and returns false when `each` does. A prepare (APPEND_PREPARES) has several keys, and any
  * other request one. */
@@ -60,36 +52,9 @@ bool claims_each(const struct events *events, const struct msg_append_req *req,
     return of_acks(&visit, req->acks);
 }
 
-uint64_t claims_hash(const struct transactions *transactions, const struct claim *claim)
-{
-    const uint64_t seed = transactions->seed + claim->kind;
-    if (claim->kind == CLAIM_KEY || claim->kind == CLAIM_EVENT)
-        return XXH3_64bits_withSeed(claim->id.bytes, sizeof claim->id.bytes, seed);
-    const uint64_t numbers[] = {claim->place.partition, claim->place.number};
-    uint64_t hash = XXH3_64bits_withSeed(numbers, sizeof numbers, seed);
-    hash = XXH3_64bits_withSeed(claim->name.ptr, claim->name.len, hash);
-    return XXH3_64bits_withSeed(claim->group.ptr, claim->group.len, hash);
-}
-
 const struct hold *claims_holder(const struct events *events, const struct claim *claim)
 {
-    const struct holds *holds = events->holds;
-    const struct hold *hold = NULL;
-    switch (claim->kind) {
-    case CLAIM_KEY:
-        hold = holds_of_key(holds, &claim->id);
-        break;
-    case CLAIM_STREAM:
-        hold = holds_of_stream(holds, claim->place.partition, claim->name);
-        break;
-    case CLAIM_EVENT:
-        hold = holds_of_event(holds, &claim->id);
-        break;
-    case CLAIM_PLACE:
-        hold = holds_of_place(holds, claim->name, claim->group, claim->place);
-        break;
-    }
-    return hold;
+    return holds_of_claim(events->holds, claim);
 }
 
 /* Returns an error text, or NULL. A request that isn't a prepare but has a hold of its own is the
@@ -111,17 +76,18 @@ const char *claims_problem(const struct transactions *transactions,
         return fine ? NULL : problems[census.last];
     }
     (void)claims_each(events, req, note, &census);
-    struct sighting *list = BUF_ITEMS(struct sighting, &census.sightings);
-    const size_t count = BUF_COUNT(struct sighting, &census.sightings);
+    struct claim *list = BUF_ITEMS(struct claim, &census.claims);
+    const size_t count = BUF_COUNT(struct claim, &census.claims);
     const char *problem = NULL;
     if (count > 1)
-        qsort(list, count, sizeof *list, compare_sightings);
+        qsort(list, count, sizeof *list, compare_claims);
+    /* Only one key's events may share a stream. */
     for (size_t i = 1; i < count && problem == NULL; i++) {
-        if (list[i].hash == list[i - 1].hash &&
-            (list[i].kind != CLAIM_STREAM || list[i].owner != list[i - 1].owner))
+        if (claim_compare(&list[i], &list[i - 1]) == 0 &&
+            (list[i].kind != CLAIM_STREAM || list[i].key_index != list[i - 1].key_index))
             problem = problems[list[i].kind];
     }
-    buf_release(&census.sightings);
+    buf_release(&census.claims);
     return problem;
 }
 
@@ -183,15 +149,11 @@ static bool is_not_own(void *ctx, const struct claim *claim)
 static bool note(void *ctx, const struct claim *claim)
 {
     struct census *census = ctx;
-    const struct sighting sighting = {.hash = claims_hash(census->transactions, claim),
-                                      .owner = claim->key_index,
-                                      .kind = claim->kind};
-    BUF_PUSH(struct sighting, &census->sightings, sighting);
+    BUF_PUSH(struct claim, &census->claims, *claim);
     return true;
 }
 
-static int compare_sightings(const void *a, const void *b)
+static int compare_claims(const void *a, const void *b)
 {
-    const struct sighting *one = a, *other = b;
-    return (one->hash > other->hash) - (one->hash < other->hash);
+    return claim_compare(a, b);
 }

@@ -31,19 +31,6 @@
  * nobody has tried to settle it there. */
 #define NEW_LEADER_NS (1000 * NS_PER_MS)
 
-enum claim_kind { CLAIM_KEY, CLAIM_STREAM, CLAIM_EVENT, CLAIM_PLACE };
-
-/* Something that a request needs for itself. */
-struct claim {
-    enum claim_kind kind;
-    uint32_t key_index; /* the key's number in a prepare */
-    bool is_shared;     /* The request waits for a hold of this, but not for other requests. */
-    struct uuid id;     /* CLAIM_KEY, CLAIM_EVENT */
-    struct span name;   /* CLAIM_STREAM; CLAIM_PLACE: the group's key */
-    struct span group;
-    struct group_place place; /* CLAIM_STREAM has its partition only */
-};
-
 TAILQ_HEAD(waiter_list, waiter);
 
 struct line {
@@ -133,7 +120,6 @@ enum err prepare_store(struct transactions *transactions, uint32_t link,
  * false, as soon as `each` does. */
 bool claims_each(const struct events *events, const struct msg_append_req *req,
                  bool (*each)(void *ctx, const struct claim *claim), void *ctx);
-uint64_t claims_hash(const struct transactions *transactions, const struct claim *claim);
 /* Returns the hold that has the claim, or NULL. */
 const struct hold *claims_holder(const struct events *events, const struct claim *claim);
 /* Describes what a transaction claims twice, within this request or with its own hold. Returns NULL

@@ -319,7 +319,8 @@ static bool look_at(void *ctx, const struct claim *claim)
     const struct transactions *transactions = found->transactions;
     const struct line *line = &transactions->line;
     if (found->is_new && !found->is_behind && line->all.count > 0 && !claim->is_shared)
-        found->is_behind = hash_index_first(&line->last, claims_hash(transactions, claim)) != NULL;
+        found->is_behind =
+            hash_index_first(&line->last, claim_hash(transactions->seed, claim)) != NULL;
     const struct hold *hold = claims_holder(transactions->events, claim);
     if (hold == NULL || hold == found->own || hold == found->hold)
         return true;
@@ -403,7 +404,7 @@ static bool gather(void *ctx, const struct claim *claim)
 {
     struct gathering *gathering = ctx;
     if (!claim->is_shared)
-        BUF_PUSH(uint64_t, &gathering->hashes, claims_hash(gathering->transactions, claim));
+        BUF_PUSH(uint64_t, &gathering->hashes, claim_hash(gathering->transactions->seed, claim));
     return true;
 }
 

@@ -9,7 +9,7 @@
  *
  * A prepare is the log entry of a two-phase commit's first phase, and a settlement the entry that
  * commits or aborts it. HOLDS_NEWEST is the view by all entries, and HOLDS_COMMITTED that by the
- * committed ones. The holds_of_ functions search the first; holds_part_of_ and holds_oldest_part
+ * committed ones. holds_of_claim searches the first; holds_part_of_ and holds_oldest_part
  * return the index of a committed prepare with events, or 0. wal_leave seals the newest segment. A
  * replica is `lost` while corruption hides which keys are locked. */
 #include <stdio.h>
@@ -331,12 +331,17 @@ static void check_slot(struct replica *replica, uint32_t slot, uint64_t newest, 
     const struct span stream = text_of("stream", slot, text);
     const struct hold *hold = holds_find(holds, HOLDS_NEWEST, &id);
     ck_assert_uint_eq(hold != NULL ? hold->idx : 0, newest);
-    ck_assert(holds_of_key(holds, &written) == hold && holds_of_key(holds, &watched) == hold &&
-              holds_of_event(holds, &event) == hold &&
-              holds_of_stream(holds, partition, stream) == hold &&
-              holds_of_stream(holds, partition + 1, stream) == NULL &&
-              holds_of_place(holds, span_str("key"), span_str("group"),
-                             (struct group_place){1, slot}) == hold);
+    const struct claim claims[] = {
+        {.kind = CLAIM_KEY, .id = written},
+        {.kind = CLAIM_KEY, .id = watched},
+        {.kind = CLAIM_EVENT, .id = event},
+        {.kind = CLAIM_STREAM, .name = stream, .place.partition = partition},
+        {CLAIM_PLACE, .name = span_str("key"), .group = span_str("group"), .place = {1, slot}},
+    };
+    const struct claim elsewhere = {CLAIM_STREAM, .name = stream, .place.partition = partition + 1};
+    for (size_t i = 0; i < sizeof claims / sizeof *claims; i++)
+        ck_assert_ptr_eq(holds_of_claim(holds, &claims[i]), hold);
+    ck_assert_ptr_null(holds_of_claim(holds, &elsewhere));
     ck_assert(holds_part_of_key(holds, &written) == committed &&
               holds_part_of_stream(holds, partition, stream) == committed &&
               holds_part_of_key(holds, &watched) == 0);
