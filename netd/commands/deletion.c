@@ -313,14 +313,19 @@ static void prepare(struct lookup *lookup, const struct deletion *deletion, cons
 
 /* Derives the event id of an EERASE. The same erasure has the same id. So a late copy gets the
  * first reply, and writes no second record, which would tell projections of an erasure after newer
- * events. */
+ * events.
+ *
+ * A list of versions determines `number`, which must not seed its hash: XXH3 lets a small seed
+ * cancel a difference between short inputs. Such lists have their own index in the id, so that they
+ * can't match the seeded ids in older logs. */
 static struct uuid id_of_bounded(const struct key *key, const struct rec_deletion_ask *ask)
 {
     const struct uuid own_key = deletions_key(key->partition);
+    const bool is_list = ask->versions.len > sizeof(uint64_t);
     const XXH128_hash_t what =
-        XXH3_128bits_withSeed(ask->versions.ptr, ask->versions.len, ask->number);
+        XXH3_128bits_withSeed(ask->versions.ptr, ask->versions.len, is_list ? 0 : ask->number);
     return uuid_of_token(&own_key, key->name, span_of(&key->partition_key, sizeof own_key),
-                         span_of(&what, sizeof what), UINT32_MAX);
+                         span_of(&what, sizeof what), UINT32_MAX - is_list);
 }
 
 static void on_answer(struct call *call, const struct msg *reply)
