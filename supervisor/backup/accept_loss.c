@@ -22,7 +22,7 @@
 #include "supervisor/backup/refill.h"
 #include "supervisor/backup/restoring.h"
 
-static enum err refill(const struct remnants *remnants, struct disk *to,
+static enum err refill(struct restore *restore, const struct remnants *remnants, struct disk *to,
                        struct refill_result *ret_result);
 static void tell(struct restore *restore, uint32_t bucket, const struct refill_result *result);
 
@@ -35,7 +35,7 @@ bool accept_loss(struct restore *restore, const char *dir, const struct wal_conf
         return false;
     const struct remnants remnants = {disk_read_open(from.text), wal, choice->segments};
     struct refill_result result;
-    const enum err err = refill(&remnants, to, &result);
+    const enum err err = refill(restore, &remnants, to, &result);
     disk_posix_close(to);
     if (!disk_read_finish(remnants.disk))
         return false;
@@ -49,14 +49,17 @@ bool accept_loss(struct restore *restore, const char *dir, const struct wal_conf
     if (err != ERR_OK)
         return false;
     tell(restore, wal->bucket, &result);
-    if (copy_is_corrupt(buf_span(&choice->source->store.sums), wal->bucket, choice->segments - 1))
+    struct loss *loss = &restore->losses[wal->bucket];
+    loss->lacks_end =
+        copy_is_corrupt(buf_span(&choice->source->store.sums), wal->bucket, choice->segments - 1);
+    if (loss->lacks_end)
         result_warn(
             restore,
             "bucket %u: its newest segment was corrupt, so a partition's last events may be "
             "gone without a trace. New events reuse their versions and sequences",
             wal->bucket);
-    if (result.placeholders > 0)
-        restore->intact_position = min_u64(restore->intact_position, result.intact_position);
+    if (result.placeholders > 0 || loss->lacks_end)
+        restore->intact_position = min_u64(restore->intact_position, loss->intact_position);
     choice->segments = result.segments;
     choice->idx = result.end.last.idx;
     choice->events = result.end.events;
@@ -64,7 +67,7 @@ bool accept_loss(struct restore *restore, const char *dir, const struct wal_conf
     return true;
 }
 
-static enum err refill(const struct remnants *remnants, struct disk *to,
+static enum err refill(struct restore *restore, const struct remnants *remnants, struct disk *to,
                        struct refill_result *ret_result)
 {
     struct lost_events lost;
@@ -72,7 +75,8 @@ static enum err refill(const struct remnants *remnants, struct disk *to,
     if (err == ERR_OK)
         err = lost_names_deduce(&lost);
     if (err == ERR_OK)
-        err = refill_write(&lost, to, ret_result);
+        err = refill_write(&lost, to, &restore->losses[remnants->config->bucket], &restore->broken,
+                           ret_result);
     lost_events_release(&lost);
     return err;
 }
@@ -88,6 +92,11 @@ static void tell(struct restore *restore, uint32_t bucket, const struct refill_r
                     : ". They read as " ERASED_NAME ", and keep their versions and sequences. "
                       "Their ids and tags are gone, so a retry of one is stored again, and no "
                       "condition sees them");
+    if (result->placeholders > 0)
+        result_warn(restore,
+                    "bucket %u: a lost schedule never fires, and a group may have acknowledged "
+                    "work whose result is lost",
+                    bucket);
     if (result->streamless > 0)
         result_warn(restore,
                     "bucket %u: nothing tells the streams of %" PRIu64
@@ -97,8 +106,8 @@ static void tell(struct restore *restore, uint32_t bucket, const struct refill_r
                     bucket, result->streamless, result->stream);
     if (result->streamless > 0 || result->deletions > 0)
         result_warn(restore,
-                    "bucket %u: deletions %s among the lost events. Repeat the erasures and "
-                    "XCFGSET commands of that time",
+                    "bucket %u: deletions %s among the lost events, so erased or trimmed content "
+                    "may be readable again. Repeat the erasures and XCFGSET commands of that time",
                     bucket, result->deletions > 0 ? "are" : "may be");
     if (result->groups_are_behind)
         result_warn(restore,

@@ -4,9 +4,9 @@
  * passes on only what applies to that state.
  *
  * 1. Before the first gap, every change passes.
- * 2. A gap *holds* all existing groups. Their deliveries and moves are dropped from then on, but
- *    acknowledgements, settings and destructions still pass. A group that is created later isn't
- *    held.
+ * 2. A gap *holds* all existing groups. Their deliveries and forward moves are dropped from then
+ *    on, but moves back, acknowledgements, settings and destructions still pass. A group that is
+ *    created later isn't held.
  * 3. An intact snapshot of the groups, from the end of a segment, ends this: all groups are
  *    destroyed, and created again from it.
  *
@@ -18,6 +18,7 @@
 #include "common/assert.h"
 
 static void filter_change(struct lost_groups *groups, const struct change *change);
+static void follow_rewind(struct lost_groups *groups, const struct change *change);
 static void destroy(struct lost_groups *groups, const struct group *group);
 static void add(struct lost_groups *groups, const struct change *change);
 
@@ -89,12 +90,16 @@ static void filter_change(struct lost_groups *groups, const struct change *chang
         destroy(groups, groups_find(&groups->state, change->key, change->name));
         groups->is_held[change->group] = false;
         break;
-    case CHANGE_NAME:
-    case CHANGE_FORGET:
     case CHANGE_NEXT:
-    case CHANGE_CLEAR:
     case CHANGE_ADD:
     case CHANGE_WAIT:
+        if (!groups->is_held[change->group])
+            break;
+        follow_rewind(groups, change);
+        return;
+    case CHANGE_NAME:
+    case CHANGE_FORGET:
+    case CHANGE_CLEAR:
     case CHANGE_HOLD:
         if (groups->is_held[change->group])
             return;
@@ -110,6 +115,25 @@ static void filter_change(struct lost_groups *groups, const struct change *chang
         break;
     }
     add(groups, change);
+}
+
+/* A change before a held group's cursor shows that XGROUP SETID has moved the group back. An
+ * ordered group can have no pending event after its cursor, so it goes back to the first of them.
+ */
+static void follow_rewind(struct lost_groups *groups, const struct change *change)
+{
+    const struct group *group = groups_by_number(&groups->state, change->group);
+    const struct part *part =
+        group != NULL ? group_find_part(group, change->place.partition) : NULL;
+    struct change move = {.kind = CHANGE_CLEAR, .group = change->group, .place = change->place};
+    if (part == NULL || change->place.number >= part->logged)
+        return;
+    if (group_is_ordered(group) && part->count > 0) {
+        move.place.number = min_u64(move.place.number, part->events[0].number);
+        add(groups, &move);
+    }
+    move.kind = CHANGE_NEXT;
+    add(groups, &move);
 }
 
 static void destroy(struct lost_groups *groups, const struct group *group)

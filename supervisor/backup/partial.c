@@ -1,11 +1,12 @@
 /* Finds the transactions that a restore has left with only some of their events, and lists them in
- * a warning. That happens if a log was truncated, or the logs are of different times. A transaction
- * over several keys has a *part* for each key, and every event states how many events all parts
- * have together. One part is the commit record; the others are logged in a prepare first, from
- * which a node can complete them.
+ * a warning. That happens if a log has lost events, or the logs are of different times. A
+ * transaction over several keys has a *part* for each key, and every event states how many events
+ * all parts have together. One part is the commit record; the others are logged in a prepare first,
+ * from which a node can complete them.
  *
  * 1. The first pass reads the ends of the logs. A transaction is a *suspect* if it has a part
- *    beyond the position that all logs share, or an abort there.
+ *    beyond the position that all logs share, or an abort there. So is one within a single key
+ *    that the caller knows to be broken.
  * 2. The second pass reads all logs, and counts each suspect's events: those that are stored, and
  *    those that are only in an open prepare. A suspect with all its events stored is dropped.
  * 3. A suspect is reported if it has a stored event, and both counts together fall short.
@@ -49,6 +50,7 @@ static bool read_log(struct search *search, const struct partial_log *log);
 static uint64_t read_segment(struct search *search, struct disk *disk,
                              const struct partial_log *log, uint64_t segment);
 static void note_suspect(struct search *search, const struct wal_entry *entry);
+static void add_suspect(struct search *search, const struct uuid *id, uint32_t events_in_all);
 static void count_entry(struct search *search, const struct wal_entry *entry);
 static void count_prepare(struct search *search, const struct prepare *prepare);
 static void count_part(struct search *search, struct span records, const struct event_view *first);
@@ -65,11 +67,15 @@ static uint64_t key_of(const struct uuid *id)
     return load_u64(id->bytes) ^ load_u64(id->bytes + sizeof(uint64_t));
 }
 
-bool partial_list(struct span logs, uint64_t shared, struct buf *warnings, uint64_t *ret_count)
+bool partial_list(struct span logs, uint64_t shared, struct span broken, struct buf *warnings,
+                  uint64_t *ret_count)
 {
     const struct partial_log *list = (const void *)logs.ptr;
     const size_t count = logs.len / sizeof *list;
     struct search search = {.shared = shared, .on_entry = note_suspect};
+    const struct partial_broken *known = (const void *)broken.ptr;
+    for (size_t i = 0; i < broken.len / sizeof *known; i++)
+        add_suspect(&search, &known[i].id, known[i].count);
     bool is_read = true;
     for (size_t i = 0; is_read && i < count; i++)
         is_read = read_log_end(&search, &list[i]);
@@ -126,11 +132,10 @@ static uint64_t read_segment(struct search *search, struct disk *disk,
     return before;
 }
 
-/* Returns false unless the entry is a part of a transaction over several keys. */
+/* Returns false unless the entry has events. */
 static bool read_part(const struct wal_entry *entry, struct event_read *ret_first)
 {
-    return entry->head->kind == ENTRY_TX && event_read(entry->bytes, ret_first) &&
-           ret_first->view.events_in_all != 0;
+    return entry->head->kind == ENTRY_TX && event_read(entry->bytes, ret_first);
 }
 
 /* Step 1. A transaction below the shared position lacks events only if the restore had to abort one
@@ -139,17 +144,22 @@ static void note_suspect(struct search *search, const struct wal_entry *entry)
 {
     struct event_read first;
     struct settled settled;
-    const struct uuid *id = NULL;
-    if (read_part(entry, &first) && first.view.position > search->shared)
-        id = &first.view.transaction_id;
+    if (read_part(entry, &first) && first.view.events_in_all != 0 &&
+        first.view.position > search->shared)
+        add_suspect(search, &first.view.transaction_id, 0);
     if (entry->head->kind == ENTRY_SETTLED && settled_read(entry->bytes, &settled) &&
         !settled.committed)
-        id = &settled.transaction_id;
-    if (id == NULL || find_suspect(search, id) != NULL)
+        add_suspect(search, &settled.transaction_id, 0);
+}
+
+/* `events_in_all` is 0 if the transaction's events tell it. */
+static void add_suspect(struct search *search, const struct uuid *id, uint32_t events_in_all)
+{
+    if (find_suspect(search, id) != NULL)
         return;
     struct suspect *suspect = calloc(1, sizeof *suspect);
     ASSERT(suspect != NULL);
-    *suspect = (struct suspect){.id = *id, .position = UINT64_MAX};
+    *suspect = (struct suspect){.id = *id, .position = UINT64_MAX, .events_in_all = events_in_all};
     hash_index_add(&search->suspects, &suspect->in_index, key_of(id));
 }
 
@@ -189,7 +199,8 @@ static void count_part(struct search *search, struct span records, const struct 
     struct suspect *suspect = find_suspect(search, &first->transaction_id);
     if (suspect == NULL)
         return;
-    suspect->events_in_all = first->events_in_all;
+    if (first->events_in_all != 0)
+        suspect->events_in_all = first->events_in_all;
     suspect->stored += first->count;
     if (suspect->stored >= suspect->events_in_all) {
         hash_index_remove(&search->suspects, &suspect->in_index);

@@ -27,13 +27,11 @@
 #include <sys/random.h>
 
 #include "common/partition_map.h"
-#include "common/stream_name.h"
+#include "supervisor/backup/partial.h"
 #include "supervisor/backup/refill_log.h"
 
 /* A segment takes no further lost event beyond this many events, so that its index stays small. */
 #define SEGMENT_EVENTS_MAX (1U << 16)
-/* A snapshot of the groups becomes entries of about this size. */
-#define CHANGES_BYTES_MAX (64U << 10)
 
 struct refill {
     const struct lost_events *lost;
@@ -41,6 +39,8 @@ struct refill {
     size_t *written; /* each partition's number of lost events that the new log has */
     size_t gaps;     /* the gaps that the walk has met */
     struct buf trims;
+    struct loss *loss;
+    struct buf *broken; /* struct partial_broken */
     struct refill_result result;
 };
 
@@ -59,18 +59,21 @@ static enum err restore_groups(struct refill *refill, uint64_t segment,
                                const struct checkpoint *checkpoint);
 static enum err fill_next_gap(struct refill *refill);
 static enum err fill(struct refill *refill, uint64_t limit);
+static void note_gap(struct refill *refill);
 static void pick(const struct refill *refill, struct candidate *record, struct candidate *other);
-static uint64_t free_position(const struct refill_log *log);
 static enum err add_records(struct refill *refill, struct candidate first);
 static bool is_complete(const struct refill *refill, uint32_t slot, const struct event_read *first);
 static enum err add_placeholder(struct refill *refill, struct candidate next, uint64_t position);
 static void make_deletion(struct refill *refill, const struct lost_event *lost,
                           struct event_read *event);
 
-enum err refill_write(const struct lost_events *lost, struct disk *to,
-                      struct refill_result *ret_result)
+enum err refill_write(const struct lost_events *lost, struct disk *to, struct loss *loss,
+                      struct buf *broken, struct refill_result *ret_result)
 {
-    struct refill refill = {.lost = lost, .written = calloc(lost->slots + 1, sizeof(size_t))};
+    struct refill refill = {.lost = lost,
+                            .loss = loss,
+                            .broken = broken,
+                            .written = calloc(lost->slots + 1, sizeof(size_t))};
     uint32_t random;
     ASSERT(refill.written != NULL);
     ASSERT(getrandom(&random, sizeof random, 0) == sizeof random);
@@ -147,23 +150,12 @@ static enum err restore_groups(struct refill *refill, uint64_t segment,
     const struct remnants *remnants = refill->lost->remnants;
     const struct format_salt salt = wal_salt(remnants->config, segment);
     struct changes all = {0};
-    struct changes piece = {0};
-    enum err err = ERR_OK;
-    bool has_more =
-        lost_groups_take_snapshot(&refill->log.groups, remnants->disk, &salt, checkpoint, &all);
-    struct change_reader reader = changes_read(buf_span(&all.bytes));
-    while (err == ERR_OK && has_more) {
-        changes_clear(&piece);
-        while (has_more && piece.bytes.len < CHANGES_BYTES_MAX) {
-            has_more = changes_next(&reader);
-            if (has_more)
-                changes_add(&piece, &reader.change);
-        }
-        if (piece.bytes.len > 0)
-            err = refill_log_add_short(&refill->log, ENTRY_GROUP, buf_span(&piece.bytes));
-    }
+    if (!lost_groups_take_snapshot(&refill->log.groups, remnants->disk, &salt, checkpoint, &all))
+        return ERR_OK;
+    const enum err err = refill_log_add_changes(&refill->log, buf_span(&all.bytes));
+    refill->loss->snapshot_segment = segment;
+    refill->loss->snapshot_idx = refill_log_state(&refill->log)->last_idx;
     buf_release(&all.bytes);
-    buf_release(&piece.bytes);
     return err;
 }
 
@@ -176,21 +168,23 @@ static enum err fill_next_gap(struct refill *refill)
     if (refill->gaps == BUF_COUNT(uint64_t, limits))
         return ERR_INVALID;
     lost_groups_on_gap(&refill->log.groups);
-    return fill(refill, BUF_ITEMS(uint64_t, limits)[refill->gaps++]);
+    const enum err err = fill(refill, BUF_ITEMS(uint64_t, limits)[refill->gaps++]);
+    note_gap(refill);
+    return err;
 }
 
 /* Adds all lost events that can lie below this position. In a log without positions, all are 0. */
 static enum err fill(struct refill *refill, uint64_t limit)
 {
     struct refill_log *log = &refill->log;
-    if (refill->result.placeholders == 0)
-        refill->result.intact_position = refill_log_settled_position(log);
+    if (!refill->loss->has_gap)
+        refill->loss->intact_position = refill_log_settled_position(log);
     enum err err = refill_log_begin(log);
     while (err == ERR_OK) {
         struct candidate record = {0};
         struct candidate other = {0};
         pick(refill, &record, &other);
-        const uint64_t position = free_position(log);
+        const uint64_t position = refill_log_free_position(log);
         const uint64_t known = record.event != NULL ? record.event->position : UINT64_MAX;
         const bool has_room =
             other.event != NULL && (position == 0 || position < min_u64(known, limit));
@@ -202,8 +196,15 @@ static enum err fill(struct refill *refill, uint64_t limit)
             err = refill_log_seal(log, max_u64(log->next.begun_ms, log->last_ms));
         if (err == ERR_OK)
             err = has_room ? add_placeholder(refill, other, position) : add_records(refill, record);
+        note_gap(refill);
     }
     return err;
+}
+
+static void note_gap(struct refill *refill)
+{
+    refill->loss->has_gap = true;
+    refill->loss->gap_idx = refill_log_state(&refill->log)->last_idx;
 }
 
 /* Finds the most urgent candidate with a record, and the most urgent one without. */
@@ -222,18 +223,6 @@ static void pick(const struct refill *refill, struct candidate *record, struct c
     }
 }
 
-/* Returns the lowest position that the next event may have, or 0 in a log without positions. It
- * lies in the bucket's lane, the positions that no other bucket uses, unless this term's events are
- * `inherited` from a divided bucket. */
-static uint64_t free_position(const struct refill_log *log)
-{
-    const struct verify_positions *positions = &log->positions;
-    const uint64_t least = max_u64(max_u64(positions->last, positions->floor) + 1, POSITION_FLOOR);
-    if (positions->high == 0)
-        return 0;
-    return positions->inherited ? least : position_place(positions->lane, least, 1);
-}
-
 /* Writes a recovered transaction. If some of its events stay lost, the others become single events
  * with its id. */
 static enum err add_records(struct refill *refill, struct candidate first)
@@ -245,6 +234,9 @@ static enum err add_records(struct refill *refill, struct candidate first)
         event_read(lost_events_bytes(lost, first.event->bytes), &event) ? ERR_OK : ERR_INVALID;
     const uint32_t count =
         err == ERR_OK && is_complete(refill, first.slot, &event) ? event.view.count : 1;
+    if (err == ERR_OK && count < event.view.count)
+        BUF_PUSH(struct partial_broken, refill->broken,
+                 ((struct partial_broken){event.view.transaction_id, event.view.count}));
     for (uint32_t i = 0; err == ERR_OK && i < count; i++) {
         const struct lost_event *next = lost_partition_at(partition, refill->written[first.slot]++);
         if (!event_read(lost_events_bytes(lost, next->bytes), &event))
@@ -281,7 +273,6 @@ static enum err add_placeholder(struct refill *refill, struct candidate next, ui
     struct event_read event = {.view = {.partition_key = lost->partition_key,
                                         .partition = partition_at(log->config->bucket, next.slot,
                                                                   log->config->bucket_count),
-                                        .count = 1,
                                         .sequence = lost->sequence,
                                         .version = lost->version,
                                         .timestamp_ms = max_u64(log->last_ms, log->next.begun_ms),
@@ -292,25 +283,24 @@ static enum err add_placeholder(struct refill *refill, struct candidate next, ui
                                .data = span_str("")};
     struct event_view *view = &event.view;
     if (lost->known == KNOWN_NOTHING) {
-        bool is_known;
         view->stream = span_str(refill->result.stream);
-        struct verify_stream *stream =
-            verify_streams_find(log->streams, view->partition, view->stream, &is_known);
+        struct verify_stream *stream = refill_log_stream(log, view->partition, view->stream);
         view->partition_key = stream->key = deletions_key(view->partition);
         view->version = stream->next_version;
         refill->result.streamless++;
     }
-    if (is_deletions(&view->partition_key, view->stream))
+    const bool is_deletion = is_deletions(&view->partition_key, view->stream);
+    if (is_deletion)
         make_deletion(refill, lost, &event);
-    uint8_t random[sizeof(struct uuid)];
-    ASSERT(getrandom(random, sizeof random, 0) == sizeof random);
-    const struct uuid key = stream_name_key(&view->partition_key, view->stream);
-    view->transaction_id = view->event_id =
-        uuid_event_id(view->timestamp_ms, uuid_hash(&key), random);
+    if (is_deletion || lost->known == KNOWN_NOTHING) {
+        struct buf *obscured = &refill->loss->obscured;
+        while (obscured->len <= next.slot)
+            BUF_PUSH(bool, obscured, false);
+        BUF_ITEMS(bool, obscured)[next.slot] = true;
+    }
     refill->written[next.slot]++;
     refill->result.placeholders++;
-    const enum err err = refill_log_add_event(log, &event);
-    return err == ERR_OK ? refill_log_end_transaction(log) : err;
+    return refill_log_add_new(log, &event);
 }
 
 /* Makes the placeholder of a lost deletion, with the trims of its segment. Any of them may have

@@ -18,13 +18,18 @@
 #include "supervisor/backup/refill_log.h"
 
 #include <stdlib.h>
+#include <sys/random.h>
 
 #include "bucketd/core/log/prepare.h"
+#include "common/clock.h"
 #include "common/partition_map.h"
+#include "common/stream_name.h"
 #include "supervisor/backup/remnants.h"
 
 /* The id is provisional: adopt_log gives the disk one of its own. */
 #define DISK_ID_FOR_NOW 1U
+/* Many changes of groups become entries of about this size. */
+#define CHANGES_BYTES_MAX (64U << 10)
 
 struct open_prepare {
     struct uuid transaction_id;
@@ -68,6 +73,21 @@ void refill_log_release(struct refill_log *log)
     buf_release(&log->open);
     buf_release(&log->records);
     buf_release(&log->deletes);
+}
+
+enum err refill_log_resume(struct refill_log *log, uint64_t segments)
+{
+    struct wal_state state;
+    const enum err err = wal_start_read(log->disk, log->config, segments, &state, &log->in_force);
+    if (err != ERR_OK)
+        return err;
+    free(log->next.state.next_seq);
+    log->next.state = state;
+    log->next.segment = segments;
+    log->next.begun_ms = clock_wall_ms();
+    log->positions.term = state.last_term;
+    log->positions.floor = log->positions.high = state.stamps.high;
+    return ERR_OK;
 }
 
 enum err refill_log_seal(struct refill_log *log, uint64_t begun_ms)
@@ -128,6 +148,25 @@ enum err refill_log_add_short(struct refill_log *log, enum entry_kind kind, stru
     return err == ERR_OK ? rewrite_add_short(&log->rewrite, kind, term, body) : err;
 }
 
+enum err refill_log_add_changes(struct refill_log *log, struct span changes)
+{
+    struct change_reader reader = changes_read(changes);
+    struct changes piece = {0};
+    enum err err = ERR_OK;
+    for (bool has_more = true; err == ERR_OK && has_more;) {
+        changes_clear(&piece);
+        while (has_more && piece.bytes.len < CHANGES_BYTES_MAX) {
+            has_more = changes_next(&reader);
+            if (has_more)
+                changes_add(&piece, &reader.change);
+        }
+        if (piece.bytes.len > 0)
+            err = refill_log_add_short(log, ENTRY_GROUP, buf_span(&piece.bytes));
+    }
+    buf_release(&piece.bytes);
+    return err;
+}
+
 /* Replaces a lost beginning: a log starts with a configuration, here of this node as the only
  * voter, and its events need a term of at least 1. */
 enum err refill_log_begin(struct refill_log *log)
@@ -168,6 +207,26 @@ uint64_t refill_log_settled_position(const struct refill_log *log)
     return position;
 }
 
+/* The position lies in the bucket's lane, the positions that no other bucket uses, unless this
+ * term's events are `inherited` from a divided bucket. */
+uint64_t refill_log_free_position(const struct refill_log *log)
+{
+    const struct verify_positions *positions = &log->positions;
+    const uint64_t least = max_u64(max_u64(positions->last, positions->floor) + 1, POSITION_FLOOR);
+    if (positions->high == 0)
+        return 0;
+    return positions->inherited ? least : position_place(positions->lane, least, 1);
+}
+
+void refill_log_limit_erasure(struct deletion *deletion, uint64_t next)
+{
+    size_t count = deletion_version_count(deletion->versions);
+    while (count > 0 && deletion_version(deletion->versions, count - 1) >= next)
+        count--;
+    deletion->versions.len = count * sizeof(uint64_t);
+    deletion->erased_below = min_u64(deletion->erased_below, next);
+}
+
 enum err refill_log_add_event(struct refill_log *log, struct event_read *event)
 {
     if (!follow_trims(log, &event->view))
@@ -187,6 +246,30 @@ enum err refill_log_end_transaction(struct refill_log *log)
     log->rewrite.emptied += log->emptied;
     log->records.len = log->emptied = 0;
     return err;
+}
+
+enum err refill_log_add_new(struct refill_log *log, struct event_read *event)
+{
+    struct event_view *view = &event->view;
+    uint8_t random[sizeof(struct uuid)];
+    ASSERT(getrandom(random, sizeof random, 0) == sizeof random);
+    const struct uuid key = stream_name_key(&view->partition_key, view->stream);
+    view->transaction_id = view->event_id =
+        uuid_event_id(view->timestamp_ms, uuid_hash(&key), random);
+    view->count = 1;
+    const enum err err = refill_log_add_event(log, event);
+    return err == ERR_OK ? refill_log_end_transaction(log) : err;
+}
+
+enum err refill_log_append(struct refill_log *log, struct event_read *event)
+{
+    struct event_view *view = &event->view;
+    view->sequence =
+        refill_log_state(log)->next_seq[slot_of(view->partition, log->config->bucket_count)];
+    view->version = refill_log_stream(log, view->partition, view->stream)->next_version;
+    view->position = refill_log_free_position(log);
+    view->timestamp_ms = clock_wall_ms();
+    return refill_log_add_new(log, event);
 }
 
 /* --- entries --- */
@@ -321,6 +404,7 @@ static bool follow_trims(struct refill_log *log, struct event_view *event)
         deletion.first_before = stream->first;
         deletion.first = max_u64(stream->first, min_u64(deletion.first, deletion.next));
         deletion.erased_below = min_u64(deletion.erased_below, deletion.first);
+        refill_log_limit_erasure(&deletion, deletion.next);
         stream->first = deletion.first;
         if (deletion.next > 0)
             deletion_write(&log->deletes, &deletion);

@@ -4,8 +4,10 @@
  * error of the disk. */
 #pragma once
 
+#include "bucketd/core/log/deletion.h"
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/repair/rewrite.h"
+#include "supervisor/backup/loss.h"
 #include "supervisor/backup/lost_groups.h"
 #include "supervisor/files/verify_positions.h"
 #include "supervisor/files/verify_streams.h"
@@ -28,10 +30,21 @@ struct refill_log {
 
 void refill_log_init(struct refill_log *log, struct disk *disk, const struct wal_config *config);
 void refill_log_release(struct refill_log *log);
+/* Continues the log that the disk has, after so many sealed segments. The caller brings `streams`
+ * and `groups` up to there. */
+enum err refill_log_resume(struct refill_log *log, uint64_t segments) MUST_CHECK;
 
 static inline const struct wal_state *refill_log_state(const struct refill_log *log)
 {
     return log->rewrite.file != NULL ? &log->rewrite.state : &log->next.state;
+}
+
+/* Returns the stream's state in the log so far. The pointer is valid until the next call. */
+static inline struct verify_stream *refill_log_stream(struct refill_log *log, uint32_t partition,
+                                                      struct span name)
+{
+    bool is_known;
+    return verify_streams_find(log->streams, partition, name, &is_known);
 }
 
 /* Ends the open segment, if there is one. The next one will say that it began at this time. */
@@ -41,14 +54,24 @@ enum err refill_log_add_entry(struct refill_log *log, const struct wal_entry *en
 /* Adds a new entry without events, in the log's last term. */
 enum err refill_log_add_short(struct refill_log *log, enum entry_kind kind,
                               struct span body) MUST_CHECK;
+/* Adds changes of groups unfiltered, in as many entries as they need. */
+enum err refill_log_add_changes(struct refill_log *log, struct span changes) MUST_CHECK;
 /* Adds the entries that every log begins with, as far as this one lacks them. */
 enum err refill_log_begin(struct refill_log *log) MUST_CHECK;
 /* Ends the open prepares: all, or those that compaction has emptied, which proves them settled. */
 enum err refill_log_settle(struct refill_log *log, bool only_emptied) MUST_CHECK;
 /* Returns a position up to which no transaction has further events to come in this log. */
 uint64_t refill_log_settled_position(const struct refill_log *log);
+/* Returns the lowest position that the next event may have, or 0 in a log without positions. */
+uint64_t refill_log_free_position(const struct refill_log *log);
+/* Takes the versions from `next` on out of an erasure, because new events will reuse them. */
+void refill_log_limit_erasure(struct deletion *deletion, uint64_t next);
 
 /* The next two functions add a transaction: each of its events, and then its end. The event is
  * modified. */
 enum err refill_log_add_event(struct refill_log *log, struct event_read *event) MUST_CHECK;
 enum err refill_log_end_transaction(struct refill_log *log) MUST_CHECK;
+/* Adds a single event under a new id. */
+enum err refill_log_add_new(struct refill_log *log, struct event_read *event) MUST_CHECK;
+/* Does the same with the next sequence, version and position, and the present time. */
+enum err refill_log_append(struct refill_log *log, struct event_read *event) MUST_CHECK;

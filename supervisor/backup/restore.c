@@ -47,7 +47,8 @@ static bool adopt_bucket(struct restore *restore, uint32_t bucket);
 static bool restore_files(struct restore *restore, uint32_t bucket);
 static bool restore_file(struct restore *restore, uint32_t bucket, uint64_t segment,
                          const char *file);
-static bool truncate_bucket(struct restore *restore, const struct place *place);
+static bool truncate_bucket(struct restore *restore, const struct place *place,
+                            struct log_end *ret_end);
 static bool write_meta(struct restore *restore);
 static void release(struct restore *restore);
 
@@ -179,6 +180,10 @@ static void release(struct restore *restore)
     roster_release(&restore->members.awaited);
     free(restore->sources);
     free(restore->buckets);
+    for (uint32_t i = 0; i < BUCKET_COUNT_MAX; i++)
+        buf_release(&restore->losses[i].obscured);
+    json_decref(restore->shared_groups);
+    buf_release(&restore->broken);
     buf_release(&restore->sequences);
     buf_release(&restore->lineage.bytes);
     buf_release(&restore->warnings);
@@ -229,6 +234,7 @@ static bool restore_buckets(struct restore *restore)
             return false;
     }
     restore_end_history(restore);
+    reconcile_list_groups(restore);
     if ((restore_is_divided(restore) && !tree_remove(restore->copies)) || !list_partial(restore))
         return false;
     for (uint32_t i = 0; i < restore->bucket_count; i++) { /* now that `high` is known */
@@ -305,10 +311,11 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
     }
     if (choice->source->meta->format >= DATA_FORMAT_ORDER)
         restore->high = max_u64(restore->high, end.high);
-    if (choice->corrupt && restore->truncates[bucket] && !truncate_bucket(restore, &place))
+    if (choice->corrupt && restore->truncates[bucket] && !truncate_bucket(restore, &place, &end))
         return false;
     if (choice->source == NULL)
         return tree_remove(place.dir.text);
+    reconcile_note_end(restore, bucket, end.reached);
     return until_cut(&restore->until, place.dir.text, &place.wal, &restore->log, choice);
 }
 
@@ -324,7 +331,8 @@ static bool finish_bucket(struct restore *restore, uint32_t bucket)
     struct choice *choice = &restore->buckets[bucket];
     const struct place place = log_of(restore, bucket);
     if (!until_settle(&restore->until, place.dir.text, &place.wal, &restore->log, choice,
-                      &restore->warnings))
+                      &restore->warnings) ||
+        !reconcile_bucket(restore, place.dir.text, &place.wal))
         return false;
     restore->segments[bucket] = choice->segments;
     const struct divide divide = {.from = place.dir.text,
@@ -347,7 +355,8 @@ static bool list_partial(struct restore *restore)
     const struct until *until = &restore->until;
     const bool is_cut =
         until->position != 0 || (until->lowest != 0 && until->lowest == until->highest);
-    if (!until->has_prepares || (is_cut && restore->warnings.len == 0))
+    if (restore->broken.len == 0 &&
+        (!until->has_prepares || (is_cut && restore->warnings.len == 0)))
         return true;
     struct buf logs = {0};
     for (uint32_t i = 0; i < restore->bucket_count; i++) {
@@ -360,7 +369,7 @@ static bool list_partial(struct restore *restore)
     }
     const bool is_listed =
         partial_list(buf_span(&logs), min_u64(restore->history.shared, restore->intact_position),
-                     &restore->warnings, &restore->partial_count);
+                     buf_span(&restore->broken), &restore->warnings, &restore->partial_count);
     buf_release(&logs);
     return is_listed;
 }
@@ -429,25 +438,32 @@ static bool restore_file(struct restore *restore, uint32_t bucket, uint64_t segm
     return store_get(store, name.text, restore->copies, &pace);
 }
 
-/* Where nothing is left, the bucket has no source any more. */
-static bool truncate_bucket(struct restore *restore, const struct place *place)
+/* Sets *ret_end only if entries are dropped. Where nothing is left, the bucket has no source any
+ * more. */
+static bool truncate_bucket(struct restore *restore, const struct place *place,
+                            struct log_end *ret_end)
 {
     const uint32_t bucket = place->wal.bucket;
     struct choice *choice = &restore->buckets[bucket];
-    struct log_end end = {.last.idx = choice->idx, .events = choice->events};
+    struct loss *loss = &restore->losses[bucket];
+    struct log_end end = {.last.idx = UINT64_MAX, .events = choice->events};
     for (uint64_t segment = 0; segment < choice->segments; segment++) {
         if (copy_is_corrupt(buf_span(&choice->source->store.sums), bucket, segment) &&
             !cut_log(place->dir.text, &place->wal, &restore->log, segment, &choice->segments, &end))
             return false;
     }
+    loss->lacks_end = loss->is_truncated = end.last.idx != UINT64_MAX;
+    if (loss->is_truncated) {
+        choice->idx = end.last.idx;
+        *ret_end = end;
+    }
     result_warn(restore,
                 "bucket %u is truncated: it keeps its first %" PRIu64
                 " events, of at least %" PRIu64,
                 bucket, end.events, max_u64(end.events, choice->events));
-    choice->idx = end.last.idx;
     choice->events = end.events;
     choice->corrupt = false;
-    if (end.last.idx < LOG_BEGUN_IDX)
+    if (choice->idx < LOG_BEGUN_IDX)
         choice->source = NULL;
     return true;
 }

@@ -1,8 +1,9 @@
 /* The state and the steps of a restore, which restore.c runs in this order:
  * 1. If the source is an archive, it is downloaded into a backup (unpacking.c).
  * 2. Each bucket's log is chosen from one of the backups (choosing.c).
- * 3. The logs are copied into DIR/restoring, and *cut*: truncated where the restore is to end. With
- *    --buckets they are *divided* into more buckets.
+ * 3. The logs are copied into DIR/restoring, and *cut*: truncated where the restore is to end.
+ * After a loss, their groups and timers are corrected (reconcile.c). With --buckets they are then
+ *    *divided* into more buckets.
  * 4. The store gets a new *generation*, its folder in the archive, and a new *history* in its list
  *    of them, the *lineage*. A client's checkpoint names a history, so one that lies beyond the
  *    restored events is refused (lineage.c).
@@ -13,6 +14,7 @@
 #pragma once
 
 #include "bucketd/core/groups/changes.h"
+#include "supervisor/backup/loss.h"
 #include "supervisor/backup/members.h"
 #include "supervisor/backup/restore.h"
 #include "supervisor/backup/schedules.h"
@@ -41,11 +43,14 @@ struct restore {
     bool keeps_download;    /* A failure keeps `unpacked` for the next run. */
     bool is_short_of_space; /* Each bucket's download is removed once it is divided. */
     uint64_t generation;
-    struct rec_history history; /* the restore's new history; id 0 in an older format */
-    struct changes lineage;     /* the changes that add `history` to the lineage */
-    uint64_t intact_position;   /* An accepted loss concerns no transaction up to here. */
-    uint64_t partial_count;     /* transactions that are restored in part */
-    struct buf sequences;       /* where the partitions end, as text for the result */
+    struct rec_history history;           /* the restore's new history; id 0 in an older format */
+    struct changes lineage;               /* the changes that add `history` to the lineage */
+    uint64_t intact_position;             /* An accepted loss concerns no transaction up to here. */
+    struct loss losses[BUCKET_COUNT_MAX]; /* what each bucket of the backups has lost */
+    json_t *shared_groups;  /* in how many logs reconcile.c has found each such group */
+    struct buf broken;      /* struct partial_broken */
+    uint64_t partial_count; /* transactions that are restored in part */
+    struct buf sequences;   /* where the partitions end, as text for the result */
     struct schedule_count schedules;
     bool truncates[BUCKET_COUNT_MAX]; /* whether --truncate names each bucket */
     bool accepts[BUCKET_COUNT_MAX];   /* whether --accept-loss does */
@@ -79,6 +84,16 @@ void unpacking_abandon(struct restore *restore);
 /* Writes the corrupt log of wal's bucket into this directory as an intact one (refill.h), and
  * updates its choice. */
 bool accept_loss(struct restore *restore, const char *dir, const struct wal_config *wal);
+
+/* --- reconcile.c --- */
+/* Completes the bucket's loss by what its backup says of the log's end, and warns if entries may be
+ * missing there. `reached` is the position of the log's last event, before the cut of --until. */
+void reconcile_note_end(struct restore *restore, uint32_t bucket, uint64_t reached);
+/* Makes the groups and timers of the log in this directory agree with its events, and updates its
+ * choice. Call it for each log once it is cut and settled. */
+bool reconcile_bucket(struct restore *restore, const char *dir, const struct wal_config *wal);
+/* Then warns of the groups that only some buckets have. */
+void reconcile_list_groups(struct restore *restore);
 
 /* --- lineage.c --- */
 /* Draws the new generation. Call it before the logs are cut. */

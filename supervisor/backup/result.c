@@ -153,6 +153,8 @@ static void print_json(const struct restore *restore, uint64_t events)
                    ",\"position\":\"%" PRIu64 "\",\"undone_erasures\":%" PRIu64 ",\"until\":\"%s\"",
                    restore->until.position, restore->until.erasure_count,
                    time_text_print_zoned(restore->until.asked / POSITIONS_PER_MS, asked));
+    else if (restore->until.erasure_count > 0)
+        buf_printf(&out, ",\"undone_erasures\":%" PRIu64, restore->until.erasure_count);
     if (restore->sources[0].is_unpacked || restore->until.left_out > 0)
         buf_printf(&out, ",\"left_out\":%" PRIu64, restore->until.left_out);
     printf("%.*s%s}\n", (int)out.len, (char *)out.ptr,

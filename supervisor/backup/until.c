@@ -48,7 +48,6 @@ static enum err cut_segments(struct until *until, const char *dir, struct disk *
 static void warn_of_left_out(const struct until *until);
 static void warn_of_parts(const struct until *until);
 static void note_erasures(void *ctx, const struct wal_entry *entry);
-static void note_erasure(struct until *until, const struct deletion *deletion);
 
 bool until_parse(struct until *until, const char *text)
 {
@@ -214,6 +213,25 @@ bool until_settle(struct until *until, const char *dir, const struct wal_config 
                    " transactions over several keys\n",
                    wal->bucket, written.lost);
     return true;
+}
+
+void until_note_erasure(struct until *until, const struct deletion *deletion)
+{
+    struct buf *out = &until->erasures;
+    until->erasure_count++;
+    struct buf stream = {0};
+    stream_name_print(&stream, &deletion->partition_key, deletion->stream);
+    buf_printf(out, "  stream ");
+    escaped_print(out, buf_span(&stream));
+    buf_printf(out, ": versions");
+    if (deletion->erased_below > 0)
+        buf_printf(out, " below %" PRIu64, deletion->erased_below);
+    for (size_t i = 0; i < deletion_version_count(deletion->versions); i++)
+        buf_printf(out, " %" PRIu64, deletion_version(deletion->versions, i));
+    buf_printf(out, "\n    ");
+    repeat_print_erasure(out, buf_span(&stream), deletion->erased_below, deletion->versions);
+    buf_printf(out, "\n");
+    buf_release(&stream);
 }
 
 void until_print(const struct until *until, uint64_t events)
@@ -389,26 +407,7 @@ static void note_erasures(void *ctx, const struct wal_entry *entry)
            wal_entry_event(entry, &at, NULL, &event, &offset) == ERR_OK) {
         while (deletion_next(&event.deletes, &deletion)) {
             if (deletion_erases(&deletion))
-                note_erasure(ctx, &deletion);
+                until_note_erasure(ctx, &deletion);
         }
     }
-}
-
-static void note_erasure(struct until *until, const struct deletion *deletion)
-{
-    struct buf *out = &until->erasures;
-    until->erasure_count++;
-    struct buf stream = {0};
-    stream_name_print(&stream, &deletion->partition_key, deletion->stream);
-    buf_printf(out, "  stream ");
-    escaped_print(out, buf_span(&stream));
-    buf_printf(out, ": versions");
-    if (deletion->erased_below > 0)
-        buf_printf(out, " below %" PRIu64, deletion->erased_below);
-    for (size_t i = 0; i < deletion_version_count(deletion->versions); i++)
-        buf_printf(out, " %" PRIu64, deletion_version(deletion->versions, i));
-    buf_printf(out, "\n    ");
-    repeat_print_erasure(out, buf_span(&stream), deletion->erased_below, deletion->versions);
-    buf_printf(out, "\n");
-    buf_release(&stream);
 }

@@ -3,6 +3,7 @@
  * printed a message to stderr. */
 #pragma once
 
+#include "bucketd/core/log/deletion.h"
 #include "bucketd/core/log/log.h"
 #include "supervisor/backup/lifetimes.h"
 #include "supervisor/backup/source.h"
@@ -52,6 +53,8 @@ bool until_decide(struct until *until, const char *dir, const struct wal_config 
 /* Then settles one log's emptied prepares. Lost events are reported in `warnings`. */
 bool until_settle(struct until *until, const char *dir, const struct wal_config *wal,
                   const struct log *log, struct choice *choice, struct buf *warnings);
+/* Lists an erasure that the restore undoes. */
+void until_note_erasure(struct until *until, const struct deletion *deletion);
 /* Prints where the cut is, if there is one. `events` is how many were restored. */
 void until_print(const struct until *until, uint64_t events);
 /* Prints to stderr what is left out, which erasures were undone, or that the buckets are of

@@ -341,11 +341,9 @@ def test_all_that_is_intact_works_again(
         ]
     else:
         assert lost
-    # Each "Got" was committed with a "Paid" in bucket 1, so its loss leaves half a transaction.
-    halved = {
-        store.events[place]["transaction_id"]
-        for place in lost
-        if store.events[place]["event_name"] == b"Got"
+    # A "Got" has its "Paid" in bucket 1, and three "Part" are one transaction within a key.
+    halved = {store.events[place]["transaction_id"] for place in lost} & {
+        event["transaction_id"] for event in now.values()
     }
     assert set(re.findall(r"transaction (\S+) at position", warnings)) == halved
     if "index" in kept:
