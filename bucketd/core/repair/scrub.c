@@ -17,6 +17,12 @@ static enum err check_batch(struct scrub *scrub, struct wal_reader *reader);
 static void on_done(struct job *job);
 static void end_segment(struct scrub *scrub);
 
+/* Whether the job's piece has completed an intact segment. */
+static bool is_audited(const struct scrub *scrub)
+{
+    return scrub->config.segments != NULL && scrub->err == ERR_OK && scrub->offset == scrub->end;
+}
+
 void scrub_init(struct scrub *scrub, const struct scrub_config *config, struct env *env)
 {
     *scrub = (struct scrub){
@@ -38,6 +44,8 @@ uint64_t scrub_turn(struct scrub *scrub, uint64_t now, uint64_t newest)
     scrub->segment %= newest;
     scrub->running = true;
     scrub->next_ns = now;
+    if (scrub->config.segments != NULL)
+        scrub->disk_id = wal_disk_id(scrub->config.segments->config.wal);
     env_start_job(scrub->env, &scrub->job);
     return UINT64_MAX;
 }
@@ -68,6 +76,10 @@ static void work(struct job *job, struct disk *disk)
     while (scrub->err == ERR_OK && scrub->offset < scrub->end && scrub->piece < PIECE_BYTES)
         scrub->err = check_batch(scrub, &reader);
     wal_reader_close(&reader);
+    struct format_salt salt = scrub->config.salt;
+    salt.segment = scrub->segment;
+    if (is_audited(scrub))
+        scrub->audit = audit_segment(disk, &salt, scrub->disk_id);
 }
 
 _Static_assert(offsetof(struct scrub, job) == 0, "a job is its scrub");
@@ -141,6 +153,8 @@ static void on_done(struct job *job)
                   err_name(scrub->err));
         scrub->config.on_damage(scrub->config.ctx, scrub->segment);
     }
+    if (is_audited(scrub))
+        audit_apply(scrub->config.segments, scrub->segment, scrub->audit);
     if (scrub->err != ERR_OK || scrub->offset == scrub->end)
         end_segment(scrub);
 }

@@ -1,11 +1,12 @@
 /* Reads the sealed segments again and again, slowly, and compares their checksums. So damage is
  * found while another replica still has what it hides, and not years later by a client. It only
- * finds: the bucket hands the segment to the repair.
+ * finds: the bucket hands the segment to the repair. The files that are derived from an intact
+ * segment are audited after it (index/audit.h).
  *
  * A round reads every segment once. It is read in pieces, with pauses that keep to the rate. */
 #pragma once
 
-#include "bucketd/core/log/log.h"
+#include "bucketd/core/index/audit.h"
 
 struct scrub_config {
     struct format_salt salt; /* the bucket's */
@@ -14,6 +15,7 @@ struct scrub_config {
     /* Any number: it tells with which segment the first round begins. Were it always the first one,
      * a node that restarts often would never get to the last ones. */
     uint64_t first;
+    struct segments *segments; /* NULL: nothing is audited */
     void *ctx;
     void (*on_damage)(void *ctx, uint64_t segment);
 };
@@ -41,6 +43,8 @@ struct scrub {
     uint64_t batch_no; /* of the last one before the offset */
     uint64_t piece;    /* bytes that the job has read */
     enum err err;      /* ERR_OK: they are whole */
+    uint64_t disk_id;  /* the log's, for the audit */
+    struct audit audit; /* the result of the job that has read the segment's last piece */
 };
 
 /* env is borrowed. */
