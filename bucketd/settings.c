@@ -39,6 +39,7 @@ void settings_of_bucket(const struct config *c, const struct child_args *args, u
         .may_have_groups = args->format >= DATA_FORMAT_GROUPS,
         .erase_within_ns = c->deletion.within_ms * NS_PER_MS,
         .erase_bytes_per_s = max_u64(c->deletion.bytes_per_s / sharers, 1),
+        .clients_may_delete = c->deletion.streams[0] != '\0',
         .may_have_deletions = args->format >= DATA_FORMAT_DELETION,
         .run_content = run_content_in(config_run_content(c), args->format),
         .run_file_bytes =

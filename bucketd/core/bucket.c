@@ -82,6 +82,7 @@ struct bucket *bucket_new(const struct bucket_config *config, struct env *env)
                                       .bytes_per_s = config->scrub_bytes_per_s,
                                       .pause_ns = bucket->config.scrub_pause_ns,
                                       .first = config->boot,
+                                      .segments = &bucket->segments,
                                       .ctx = bucket,
                                       .on_damage = repair_on_damage},
                env);
@@ -386,6 +387,7 @@ void bucket_get_replica_state(const struct bucket *bucket, struct replica_state 
     ret_state->stale = query_is_stale(&bucket->events);
     /* Damage that another replica can't make good stays. */
     bool damaged = raft_is_alone(bucket->raft) && bucket->scrub.counts.damaged > 0;
+    damaged |= raft_is_alone(bucket->raft) && deletions_lack_some(&bucket->deletions);
     ret_state->holed = bucket->segments.holed || bucket->segments.lacks_data || damaged;
     /* The file that a repair builds may have erased content of other replicas. */
     ret_state->erased_idx = repair_waits(bucket) ? 0 : bucket->deletions.done.idx;

@@ -46,6 +46,7 @@ struct bucket_config {
     uint64_t timers_per_turn;     /* that are loaded after a start; 0: about a millisecond's work */
     uint64_t erasures_max;        /* that may wait; 0: ERASURES_DEFAULT */
     struct retention_rules rules; /* their text must outlive the bucket */
+    bool clients_may_delete;      /* deletion.streams names some streams */
     bool may_have_deletions;      /* as for groups; later: bucket_allow_deletions */
     /* Sorted runs (runs/jobs.h); later: bucket_set_run_content. The numbers: 0 for the usual. */
     enum run_content run_content;

@@ -70,6 +70,8 @@ struct bucket {
     bool has_put_off_upkeep;                  /* in the last turn (turn.c) */
     uint64_t space_retry_ns;
     struct retry reload;                      /* of deletions that couldn't be read */
+    bool has_noted_any;  /* segments/erased.any exists (deletion/erased.h) */
+    struct retry note_any; /* the backoff after that file couldn't be created */
     bool stopping;
     bool restarts; /* it has asked for a start that reads what was repaired */
     enum { COPY_KEPT, COPY_RELEASED /* jobs come to their end */, COPY_REMOVED } copy;

@@ -1,7 +1,8 @@
 /* Connects a bucket with its deletions. A trim or an erasure hides events at once (deletion/), and
  * compaction takes their content off the disk later, in passes called *rounds* (repair/reclaim.c).
  *
- * A start reads how far compaction has come, removes a half-written segment, and loads the
+ * A start reads how far compaction has come, if that record fits the log and its files. It removes
+ * a half-written segment, and loads the
  * deletions that still wait. Each turn (event-loop iteration) then retries a failed load, applies
  * the retention policies (`rules`), and advances compaction, which is told if the log awaits a
  * repair. All of this is skipped until `deletions.possible` is set: by the data format, or by
@@ -12,6 +13,8 @@
 #define BYTES_PER_S_DEFAULT (8ULL << 20)
 #define ERASURES_DEFAULT    1000000U
 
+static bool check_done(struct bucket *bucket);
+static void note_any(struct bucket *bucket, uint64_t now);
 static void on_erased(void *ctx, uint64_t idx);
 static bool is_whole(void *ctx);
 static uint64_t reload(struct bucket *bucket, uint64_t now);
@@ -23,6 +26,7 @@ void deleting_init(struct bucket *bucket)
         (struct deletions){.wal = bucket->wal,
                            .shelf = config->shelf,
                            .erasures_max = or_default(config->erasures_max, ERASURES_DEFAULT),
+                           .are_allowed = config->clients_may_delete || config->rules.count > 0,
                            .recovering = true,
                            .queued.seed = bucket->hash_seed,
                            .touched.streams.seed = bucket->hash_seed,
@@ -64,6 +68,10 @@ void deleting_open(struct bucket *bucket)
     expiry_init(&bucket->writer, env->ops->now_ns(env));
     if (!deletions->possible)
         return;
+    bucket->has_noted_any = erased_any_exists(env->disk);
+    deletions->has_any |= bucket->has_noted_any;
+    const bool is_upgraded = deletions->done.flaw == ERASED_WITHOUT_EVIDENCE;
+    const bool is_believed = check_done(bucket);
     /* An interrupted rewrite of a segment may have left a file with erased content. If that can't
      * be removed, the progress is forgotten, so that the next round removes it. */
     const enum err err = rewrite_remove(env->disk);
@@ -73,10 +81,44 @@ void deleting_open(struct bucket *bucket)
     }
     deletes_load(&bucket->events);
     reclaim_look_soon(&bucket->reclaim, env->ops->now_ns(env));
+    if (is_believed || deletions->since_ms == 0)
+        return;
+    bucket->reclaim.due_ns = 0;
+    /* These erasures are most likely done, so an upgrade mustn't report them as late. */
+    if (is_upgraded)
+        deletions->since_ms = env->ops->clock_ms(env);
+}
+
+/* Forgets the record of the last round and returns false, unless it was made for this log and these
+ * files. */
+static bool check_done(struct bucket *bucket)
+{
+    struct erased *done = &bucket->deletions.done;
+    struct env *env = bucket->env;
+    uint64_t segment = 0;
+    const char *why = NULL;
+    if (done->flaw != ERASED_SOUND)
+        why = done->flaw == ERASED_CORRUPT ? "it is corrupt" : "an older version has written it";
+    else if (!erased_fits_segments(done, env->disk, &bucket->wal_config, wal_segment(bucket->wal),
+                                   &segment))
+        why = "it was made for another data.evts";
+    else if (!deletes_fit_done(&bucket->events))
+        why = "it was made for another log";
+    if (why == NULL)
+        return true;
+    log_event(env->log, done->flaw == ERASED_WITHOUT_EVIDENCE ? LOG_INFO : LOG_WARN,
+              "deletion.rechecked",
+              "file=segments/erased why=\"%s\" effect=\"all deletions are looked at again\"", why);
+    erased_clear(done);
+    const enum err err = erased_remove(env->disk);
+    (void)err; /* The next round replaces the file, and each start until then checks it again. */
+    return false;
 }
 
 uint64_t deleting_turn(struct bucket *bucket, uint64_t now)
 {
+    if (bucket->deletions.has_any && !bucket->has_noted_any)
+        note_any(bucket, now);
     const bool repairs = repair_waits(bucket);
     const uint64_t reload_ns = reload(bucket, now);
     const uint64_t next =
@@ -87,6 +129,17 @@ uint64_t deleting_turn(struct bucket *bucket, uint64_t now)
     if (bucket->segments.sealing <= SEALING_MAX)
         wal_go_on_leaving(bucket->wal);
     return min_u64(next, reload_ns);
+}
+
+/* Blocks the thread, but only once in a log's life. After a failure, a later turn tries again. */
+static void note_any(struct bucket *bucket, uint64_t now)
+{
+    if (now < bucket->note_any.due_ns)
+        return;
+    const enum err err = erased_any_create(bucket->env->disk);
+    bucket->has_noted_any = err == ERR_OK;
+    if (err != ERR_OK)
+        (void)retry_on_failure(&bucket->note_any, now, err); /* The disk logs it. */
 }
 
 /* Compaction has removed content below this entry, so the buffers from which Raft and repairs

@@ -19,6 +19,8 @@
  * an erasure, for transactions that guard against one. */
 #include "bucketd/core/deletion/deletions.h"
 
+#include <xxhash.h>
+
 #include "bucketd/core/log/decode.h"
 #include "bucketd/core/log/event.h"
 #include "common/partition_map.h"
@@ -35,7 +37,7 @@
 /* The head of a queue item: an event that deletes or trims, or a placeholder of one, which an
  * import stores without content. The item's body is the event's deletions. */
 struct queued {
-    uint64_t version, timestamp_ms;
+    uint64_t version, timestamp_ms, fingerprint;
     uint32_t partition;
     /* true for an event of `$deletions`; false for an append that trims its stream */
     bool is_listed;
@@ -58,8 +60,18 @@ static struct queued head_of(const struct event_view *event)
 {
     return (struct queued){.version = event->version,
                            .timestamp_ms = event->timestamp_ms,
+                           .fingerprint = deletion_fingerprint(event),
                            .partition = event->partition,
                            .is_listed = is_listed(event)};
+}
+
+/* Returns the partition's place in a list by slot, which grows to have it. */
+static uint64_t *slot_in(const struct deletions *deletions, struct buf *list, uint32_t partition)
+{
+    const uint32_t slot = slot_of(partition, wal_settings(deletions->wal)->bucket_count);
+    while (BUF_COUNT(uint64_t, list) <= slot)
+        BUF_PUSH(uint64_t, list, 0);
+    return BUF_ITEMS(uint64_t, list) + slot;
 }
 
 void touched_add(struct touched *touched, uint32_t partition, struct span stream,
@@ -79,6 +91,8 @@ void deletions_release(struct deletions *deletions)
     erasures_clear(&deletions->queued);
     buf_release(&deletions->scratch);
     buf_release(&deletions->lengths);
+    buf_release(&deletions->fingerprints);
+    buf_release(&deletions->withheld);
     erasures_clear(&deletions->waiting);
     erasures_clear(&deletions->touched.streams);
     last_erasures_release(&deletions->last);
@@ -139,18 +153,34 @@ void deletions_take(struct deletions *deletions, const struct event_view *event)
     apply(deletions, &head, event->deletes);
 }
 
-void deletions_set_length(struct deletions *deletions, uint32_t partition, uint64_t length)
+void deletions_set_length(struct deletions *deletions, uint32_t partition, uint64_t length,
+                          uint64_t fingerprint)
 {
-    const uint32_t slot = slot_of(partition, wal_settings(deletions->wal)->bucket_count);
-    while (BUF_COUNT(uint64_t, &deletions->lengths) <= slot)
-        BUF_PUSH(uint64_t, &deletions->lengths, 0);
-    BUF_ITEMS(uint64_t, &deletions->lengths)[slot] = length;
+    *slot_in(deletions, &deletions->lengths, partition) = length;
+    *slot_in(deletions, &deletions->fingerprints, partition) = fingerprint;
+}
+
+/* An idempotency key gives a deletion the same id in two copies of a store, but not the same
+ * time. */
+uint64_t deletion_fingerprint(const struct event_view *event)
+{
+    return XXH3_64bits_withSeed(&event->event_id, sizeof event->event_id,
+                                (event->sequence << 32) + event->timestamp_ms);
+}
+
+void deletions_withhold(struct deletions *deletions, uint32_t partition, uint64_t below)
+{
+    if (below == 0)
+        return;
+    uint64_t *withheld = slot_in(deletions, &deletions->withheld, partition);
+    *withheld = max_u64(*withheld, below);
 }
 
 static void push(struct deletions *deletions, uint64_t idx, const struct event_view *event)
 {
     const struct queued head = head_of(event);
     struct uncommitted_item item = {idx, span_of(&head, sizeof head), event->deletes};
+    deletions->has_any = true;
     if (!head.is_listed) {
         deletions->scratch.len = 0;
         deletion_write(&deletions->scratch, &(struct deletion){.stream = event->stream,
@@ -212,7 +242,7 @@ static void apply(struct deletions *deletions, const struct queued *head, struct
     deletions->changes++;
     deletions->newer += head->is_listed;
     if (head->is_listed)
-        deletions_set_length(deletions, head->partition, head->version + 1);
+        deletions_set_length(deletions, head->partition, head->version + 1, head->fingerprint);
     while (deletion_next(&list, &deletion)) {
         touch(deletions, head->partition, &deletion);
         deletions->rises += deletion.first > deletion.first_before;
@@ -267,6 +297,14 @@ void deletions_hide(const struct deletions *deletions, struct event_view *event)
         event_show_emptied(event);
 }
 
+/* Nobody can delete the events of `$deletions` itself. */
+bool deletions_withholds(const struct deletions *deletions, const struct event_view *event)
+{
+    const uint32_t slot = slot_of(event->partition, wal_settings(deletions->wal)->bucket_count);
+    return event->sequence < slot_value(&deletions->withheld, slot) &&
+           (event->more & MORE_EMPTIED) == 0 && !is_listed(event);
+}
+
 uint64_t deletions_fullness(const struct deletions *deletions)
 {
     const uint64_t places = max_u64(erasures_count(&deletions->waiting),
@@ -287,8 +325,11 @@ void deletions_begin_round(struct deletions *deletions, struct erased *ret_goal)
     ret_goal->uncut = deletions->done.uncut;
     ret_goal->planned_end = deletions->done.planned_end;
     ret_goal->minds_tags = deletions->done.minds_tags;
+    ret_goal->stamp = deletions->done.stamp;
     buf_append_span(&ret_goal->versions, buf_span(&deletions->lengths));
     buf_append_zeros(&ret_goal->versions, slots * sizeof(uint64_t) - deletions->lengths.len);
+    buf_append_span(&ret_goal->fingerprints, buf_span(&deletions->fingerprints));
+    buf_append_zeros(&ret_goal->fingerprints, ret_goal->versions.len - deletions->fingerprints.len);
     deletions->waiting.round++;
     deletions->newer = deletions->newer_ms = 0;
 }

@@ -7,7 +7,10 @@
  * committed. Those wait in a queue. A set of the events that the queue deletes tells readers where
  * a stream began before, so no question walks the queue. A committed erasure goes into the set
  * `waiting`, which hides its events until compaction has rewritten their files
- * (repair/reclaim.h). */
+ * (repair/reclaim.h).
+ *
+ * If an event of `$deletions` can't be read, nobody knows what it erases. All earlier events of its
+ * partition that have content are then *withheld*: reading them fails, and no round is recorded. */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
@@ -33,6 +36,8 @@ struct deletions {
     struct shelf *shelf;   /* NULL if the bucket has none */
     uint64_t erasures_max; /* how many erasures may wait */
     bool possible;         /* false while the data's format says that the log has no deletion */
+    bool are_allowed;      /* The settings let clients or retention policies delete. */
+    bool has_any;          /* The log is known to have had a deletion or a trim. */
     bool recovering;       /* Committed deletions will be read from `$deletions` afterwards. */
 
     struct uncommitted queue;
@@ -46,6 +51,8 @@ struct deletions {
     /* The following fields describe the committed deletions. */
     uint64_t changes, rises; /* counters of all deletions, and of those that trim */
     struct buf lengths;      /* uint64_t by slot: the length of `$deletions` */
+    struct buf fingerprints; /* uint64_t by slot: that of its last event (erased.h) */
+    struct buf withheld;     /* uint64_t by slot: the events below this sequence are withheld */
     struct erasures waiting; /* the erasures that no round has carried out yet */
     /* the deletions since the last round, and those that recovery has met */
     struct touched touched;
@@ -70,8 +77,29 @@ static inline bool deletions_are_queued(const struct deletions *deletions)
 
 /* Applies a committed event of `$deletions` that no round has carried out yet. */
 void deletions_take(struct deletions *deletions, const struct event_view *event);
-/* Notes how many events of this partition's `$deletions` are committed. */
-void deletions_set_length(struct deletions *deletions, uint32_t partition, uint64_t length);
+/* Notes how many events of this partition's `$deletions` are committed, and the last one's
+ * fingerprint. */
+void deletions_set_length(struct deletions *deletions, uint32_t partition, uint64_t length,
+                          uint64_t fingerprint);
+uint64_t deletion_fingerprint(const struct event_view *event);
+
+/* Whether a stretch of the log that nobody can read must be suspected of having deletions. */
+static inline bool deletions_are_used(const struct deletions *deletions)
+{
+    return deletions->has_any || deletions->are_allowed;
+}
+/* Withholds the partition's events below this sequence. */
+void deletions_withhold(struct deletions *deletions, uint32_t partition, uint64_t below);
+static inline bool deletions_lack_some(const struct deletions *deletions)
+{
+    return deletions->withheld.len > 0;
+}
+static inline bool deletions_are_known(const struct deletions *deletions)
+{
+    return !deletions->incomplete && !deletions_lack_some(deletions);
+}
+/* Whether this event must not be shown or copied. deletions_hide must have seen it. */
+bool deletions_withholds(const struct deletions *deletions, const struct event_view *event);
 
 /* Returns a stream's first version as readers must see it. `newest` is what the index says. */
 uint64_t deletions_first(const struct deletions *deletions, uint32_t partition, struct span stream,

@@ -3,9 +3,15 @@
  *
  * A *round* is one pass of compaction. *Cut* entries were truncated from the log, but their bytes
  * stay in the segment until it is rewritten. A *slot* numbers a partition within the bucket, and
- * `$deletions` is the stream in which a partition logs its deletions. */
+ * `$deletions` is the stream in which a partition logs its deletions. An *edition* is a version of
+ * a segment's file, and a *fingerprint* a checksum that identifies an event of `$deletions`.
+ *
+ * Believing the file of another copy of the directory would show erased content, and keep it for
+ * good. So the file has *evidence* of what it was made for: the editions of the rewritten segments,
+ * the fingerprints of the last deletions, and the stamp of the sorted runs (runs/format.h). */
 #pragma once
 
+#include "bucketd/core/deletion/format.h"
 #include "bucketd/core/log/log.h"
 
 /* A zeroed one says that nothing is carried out. */
@@ -16,25 +22,53 @@ struct erased {
     bool minds_tags;      /* The round that set `uncut` has left no trimmed event with tags. */
     /* uint64_t by slot: the first version of `$deletions` that may still wait */
     struct buf versions;
+
+    uint32_t stamp;          /* what the last round with erasures wrote into the runs, or 0 */
+    struct buf fingerprints; /* uint64_t by slot: that of the event before the slot's version */
+    struct buf editions;     /* struct erased_edition */
+    enum { ERASED_SOUND, ERASED_CORRUPT, ERASED_WITHOUT_EVIDENCE } flaw; /* why it is empty */
 };
 
-/* Reads the file. Leaves *erased zeroed if the file is missing, damaged or of another log. Returns
- * false only if it is missing. */
+/* Reads the file. Leaves *erased empty if the file is missing, corrupt, of another log, or of a
+ * version that wrote no evidence. Returns false only if it is missing. */
 bool erased_read(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
                  struct erased *erased);
-/* The next two are durable when they return. */
+/* Compares the editions with the segments up to `newest`, and returns false with the first segment
+ * that has another one. A header that can't be read proves nothing. */
+bool erased_fits_segments(const struct erased *erased, struct disk *disk,
+                          const struct wal_config *config, uint64_t newest, uint64_t *ret_segment);
+/* Reads the editions that are EDITION_UNREAD, and drops the segments that were never rewritten. */
+void erased_complete_editions(struct erased *erased, struct disk *disk,
+                              const struct wal_config *config);
+
+/* The next three are durable when they return. */
 enum err erased_write(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
                       const struct erased *erased) MUST_CHECK;
+/* Announces a segment's next edition, so that the file outlasts a round that is interrupted. */
+enum err erased_announce(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
+                         struct erased_edition change) MUST_CHECK;
 enum err erased_remove(struct disk *disk) MUST_CHECK;
+
+/* The empty file segments/erased.any says that the log has had a deletion. It is the only sign of
+ * that if the first deletion is lost together with its index. */
+bool erased_any_exists(struct disk *disk);
+enum err erased_any_create(struct disk *disk) MUST_CHECK;
+
+/* Returns the slot's number in one of the lists by slot, or 0 beyond the list's end. */
+static inline uint64_t slot_value(const struct buf *list, uint32_t slot)
+{
+    return slot < BUF_COUNT(uint64_t, list) ? BUF_ITEMS(uint64_t, list)[slot] : 0;
+}
 
 static inline uint64_t erased_version(const struct erased *erased, uint32_t slot)
 {
-    const bool known = slot < BUF_COUNT(uint64_t, &erased->versions);
-    return known ? BUF_ITEMS(uint64_t, &erased->versions)[slot] : 0;
+    return slot_value(&erased->versions, slot);
 }
 
 static inline void erased_clear(struct erased *erased)
 {
     buf_release(&erased->versions);
+    buf_release(&erased->fingerprints);
+    buf_release(&erased->editions);
     *erased = (struct erased){0};
 }

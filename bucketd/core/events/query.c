@@ -247,8 +247,9 @@ static void fail_damaged(struct events *events, const struct query *query, enum 
         snprintf(what, sizeof what, "partition %u: %s %lu", source->partition,
                  source->ops->unit, source->at);
     request_fail(events->env, query->link, query->req_id, ERR_READ,
-                 "%s is in a missing or corrupt part of the log (%s); sierradb verify locates it",
-                 what, err_name(err));
+                 "%s is in%s a missing or corrupt part of the log (%s); sierradb verify locates it",
+                 what, deletions_lack_some(events->deletions) ? ", or may be erased by," : "",
+                 err_name(err));
 }
 
 void query_release(struct events *events)
@@ -425,9 +426,14 @@ static enum err run_get(struct events *events, struct query *query)
     struct event_view event;
     const enum err err =
         reader_find(&events->scans, &query->reader, &query->event_id, 0, 1, &event);
-    if (err == ERR_OK && event.partition == source->partition && event.sequence < source->watermark)
-        add_record(query, &event);
-    return err == ERR_OK ? ERR_NOTFOUND : err;
+    if (err != ERR_OK)
+        return err;
+    if (event.partition != source->partition || event.sequence >= source->watermark)
+        return ERR_NOTFOUND;
+    if (scans_withhold(&events->scans, &event))
+        return ERR_CORRUPT;
+    add_record(query, &event);
+    return ERR_NOTFOUND;
 }
 
 static enum err run_scan(struct events *events, struct query *query)

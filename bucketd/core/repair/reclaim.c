@@ -56,6 +56,7 @@
 static void begin_round(struct reclaim *reclaim);
 static void begin_scope(struct reclaim *reclaim);
 static void begin_checkpoint(struct reclaim *reclaim);
+static void begin_note(struct reclaim *reclaim);
 static void end_round(struct reclaim *reclaim, uint64_t now, enum err err);
 static void plan_retry(struct reclaim *reclaim, uint64_t now, enum err err);
 static void step(struct reclaim *reclaim, uint64_t now);
@@ -73,6 +74,8 @@ static void place(struct reclaim *reclaim, uint64_t now);
 static void fail_segment(struct reclaim *reclaim, enum err err);
 static void start(struct reclaim *reclaim, enum reclaim_phase phase);
 static void work(struct job *job, struct disk *disk);
+static void announce(const struct reclaim *reclaim, struct disk *disk);
+static enum err note(struct reclaim *reclaim, struct disk *disk);
 static bool must_go_back(const struct reclaim *reclaim);
 static uint64_t find_oldest_prepare(const struct reclaim *reclaim, struct disk *disk);
 static void on_done(struct job *job);
@@ -151,7 +154,7 @@ uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
         begin_round(reclaim);
     if (reclaim->phase == RECLAIM_IDLE && now >= reclaim->not_before_ns &&
         deletions->newer >= CHECKPOINT_EVENTS && erasures_count(&deletions->waiting) == 0 &&
-        !deletions->incomplete) {
+        deletions_are_known(deletions)) {
         begin_checkpoint(reclaim);
         return UINT64_MAX;
     }
@@ -175,13 +178,15 @@ static void begin_round(struct reclaim *reclaim)
     reclaim->goal_rises = deletions->rises;
     reclaim->erases = erasures_count(&deletions->waiting) > 0;
     reclaim->trims = deletions->rises != reclaim->rises;
-    reclaim->failed = deletions->incomplete ? ERR_CORRUPT : ERR_OK;
+    reclaim->failed = deletions_are_known(deletions) ? ERR_OK : ERR_CORRUPT;
     reclaim->disk_id = wal_disk_id(wal);
     const bool large = wal_durable(wal).offset >= reclaim->wal.segment_bytes / LEFT_PART;
     const bool leaves = reclaim->erases || (reclaim->trims && large);
     reclaim->end = leaves ? wal_leave(wal) : wal_segment(wal);
-    if (reclaim->erases)
+    if (reclaim->erases) {
         reclaim->goal.uncut = reclaim->end;
+        reclaim->goal.stamp = run_stamp_of(buf_span(&reclaim->goal.fingerprints));
+    }
     reclaim->back_end = reclaim->clear = 0;
     reclaim->has_trimmed = false;
     reclaim->phase = RECLAIM_LEAVE;
@@ -228,6 +233,21 @@ static void begin_checkpoint(struct reclaim *reclaim)
     reclaim->goal_rises = reclaim->rises;
     reclaim->erases = reclaim->trims = false;
     reclaim->disk_id = wal_disk_id(reclaim->config.wal);
+    begin_note(reclaim);
+}
+
+/* Lists the editions that the catalog knows, which are those that the round has relied on. The job
+ * reads the others. */
+static void begin_note(struct reclaim *reclaim)
+{
+    const struct segments *segments = reclaim->config.segments;
+    const uint64_t sealed = wal_durable(reclaim->config.wal).segment;
+    for (const struct segment *part = segments->list; part->number < sealed; part++) {
+        const struct erased_edition noted = {
+            .segment = part->number, .edition = part->has_edition ? part->edition : EDITION_UNREAD};
+        if (part->number != part[1].number)
+            BUF_PUSH(struct erased_edition, &reclaim->goal.editions, noted);
+    }
     start(reclaim, RECLAIM_NOTE);
 }
 
@@ -251,7 +271,7 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
     }
     retry_on_success(&reclaim->retry);
     reclaim->rises = reclaim->goal_rises;
-    reclaim->config.runs->config.runs->stamp = run_stamp_of(reclaim->goal.uncut);
+    reclaim->config.runs->config.runs->stamp = reclaim->goal.stamp;
     reclaim->trusts_runs |= reclaim->erases && reclaim->minds_tags;
     if (reclaim->erases)
         reclaim->config.on_erased(reclaim->config.ctx, reclaim->goal.idx);
@@ -371,7 +391,7 @@ static void plan(struct reclaim *reclaim, uint64_t now)
         end_round(reclaim, now, outcome);
     } else {
         reclaim->is_whole = reclaim->config.is_whole(reclaim->config.ctx);
-        start(reclaim, RECLAIM_NOTE);
+        begin_note(reclaim);
     }
 }
 
@@ -564,24 +584,43 @@ static void work(struct job *job, struct disk *disk)
         reclaim->err = segment_compaction_piece(&reclaim->compaction, disk);
         if (must_go_back(reclaim))
             reclaim->back_from = find_oldest_prepare(reclaim, disk);
+        if (reclaim->err == ERR_OK && reclaim->compaction.state == COMPACTION_WRITTEN)
+            announce(reclaim, disk);
     } else if (reclaim->phase == RECLAIM_RELEASE) {
         segment_compaction_release(&reclaim->compaction);
         reclaim->err = rewrite_remove(disk);
     } else {
-        /* Quarantined logs may have erased content too. They go only if this replica is intact, and
-         * the round fails otherwise. */
-        reclaim->err = reclaim->erases ? aside_remove_logs(disk, reclaim->is_whole) : ERR_OK;
-        if (reclaim->err == ERR_OK)
-            reclaim->err = rewrite_remove(disk); /* An earlier try may have failed. */
-        if (reclaim->err == ERR_OK && reclaim->erases) {
-            /* A failure is ignored: the next start drops a run without the stamp, and no erasure
-             * may wait for that. */
-            const enum err err = run_erase_stamp(disk, run_stamp_of(reclaim->goal.uncut));
-            (void)err;
-        }
-        if (reclaim->err == ERR_OK)
-            reclaim->err = erased_write(disk, &reclaim->wal, reclaim->disk_id, &reclaim->goal);
+        reclaim->err = note(reclaim, disk);
     }
+}
+
+/* A failure is ignored. At worst, the next start looks at all deletions again. */
+static void announce(const struct reclaim *reclaim, struct disk *disk)
+{
+    const struct segment_compaction *compaction = &reclaim->compaction;
+    const struct erased_edition change = {compaction->segment, compaction->old_edition,
+                                          compaction->start.edition};
+    const enum err err = erased_announce(disk, &reclaim->wal, reclaim->disk_id, change);
+    (void)err;
+}
+
+static enum err note(struct reclaim *reclaim, struct disk *disk)
+{
+    /* Quarantined logs may have erased content too. They go only if this replica is intact, and the
+     * round fails otherwise. */
+    enum err err = reclaim->erases ? aside_remove_logs(disk, reclaim->is_whole) : ERR_OK;
+    if (err == ERR_OK)
+        err = rewrite_remove(disk); /* An earlier try may have failed. */
+    if (err != ERR_OK)
+        return err;
+    erased_complete_editions(&reclaim->goal, disk, &reclaim->wal);
+    if (reclaim->erases) {
+        /* A failure is ignored: the next start drops a run without the stamp, and no erasure may
+         * wait for that. */
+        const enum err stamped = run_erase_stamp(disk, reclaim->goal.stamp);
+        (void)stamped;
+    }
+    return erased_write(disk, &reclaim->wal, reclaim->disk_id, &reclaim->goal);
 }
 
 /* Whether the current segment is about to lose events whose prepares may still have content in

@@ -137,6 +137,7 @@ static enum err open_old(struct segment_compaction *compaction, struct disk *dis
     compaction->start.edition =
         front.header_bad ? compaction->edition
                          : run_next_edition(front.header.edition, (uint32_t)compaction->edition);
+    compaction->old_edition = front.header.edition;
     compaction->start.trimmed = compaction->trimmed;
     compaction->footer = front.footer;
     compaction->next_idx = front.checkpoint.last_idx + 1;

@@ -36,6 +36,7 @@ struct segment_compaction {
     enum compaction_state state;
     uint64_t piece_bytes; /* the bytes that the last piece has read and written */
     struct rewrite_start start;
+    uint64_t old_edition;
     struct segment_footer footer; /* the old file's footer */
     struct wal_reader old;        /* keeps the old file's blocks from being freed at the exchange */
     struct history_read read;

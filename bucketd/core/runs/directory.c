@@ -48,7 +48,7 @@ bool runs_open(struct runs *runs, bool are_wanted, bool has_copies)
     const struct wal *wal = runs->segments->config.wal;
     struct erased erased = {0};
     (void)erased_read(disk, wal_settings(wal), wal_disk_id(wal), &erased);
-    runs->stamp = run_stamp_of(erased.uncut);
+    runs->stamp = erased.stamp;
     erased_clear(&erased);
     const enum err err = disk->ops->list(disk, RUNS_DIR, on_name, &found);
     take_chain(&found);
@@ -82,7 +82,9 @@ static void on_name(void *ctx, const char *name)
         found->runs->damaged++;
         return;
     }
-    const bool is_outdated = file->header.stamp != 0 && file->header.stamp < found->runs->stamp;
+    /* Without a stamp in segments/erased, all erasures wait, and compaction visits every run. */
+    const uint32_t stamp = found->runs->stamp;
+    const bool is_outdated = file->header.has_copies && stamp != 0 && file->header.stamp != stamp;
     if (is_outdated)
         run_log_outdated(found->runs, file->header.id.from, file->header.id.to);
     if (is_outdated || !fits(found, file)) {

@@ -9,7 +9,7 @@
  * run is then rebuilt.
  *
  * When all erasures are done, run_erase_stamp writes a new *stamp* into the files' headers. The
- * stamp rises with each compaction that erases. A start drops a file with an older stamp, such as
+ * stamp changes with each compaction that erases. A start drops a file with another stamp, such as
  * one that was put back from a copy of the directory. */
 #include "bucketd/core/runs/erase.h"
 

@@ -21,6 +21,8 @@
 #pragma once
 
 #include "bucketd/core/log/format.h"
+#include "common/buf.h"
+#include "common/crc32c.h"
 
 #define RUN_MAGIC   0x534e555242445253ULL /* "SRDBRUNS" */
 #define RUN_VERSION 1U
@@ -46,10 +48,10 @@ struct run_header {
     uint64_t chain; /* the log's hash chain at the end of the run's segments, in any edition */
     uint32_t directory, slots; /* the directory's offset, and the number of slots */
     uint32_t has_copies : 1;   /* 0 if all items are addresses, so that the file has no content */
-    uint32_t stamp : 31; /* see run_stamp_of; 0 without copies, or from version 0.5.0 and before */
-    uint32_t families;   /* the sum of run_edition_family over the run's segments */
-    uint64_t items;      /* the count over all slices */
-    uint64_t copied_bytes; /* the uncompressed size of all items; 0 without copies */
+    uint32_t stamp : 31;       /* see run_stamp_of; 0 without copies, or before the first erasure */
+    uint32_t families;         /* the sum of run_edition_family over the run's segments */
+    uint64_t items;            /* the count over all slices */
+    uint64_t copied_bytes;     /* the uncompressed size of all items; 0 without copies */
 };
 _Static_assert(sizeof(struct run_header) == 120, "fixed layout");
 
@@ -70,13 +72,14 @@ static inline uint64_t run_next_edition(uint64_t edition, uint32_t random)
 }
 
 /* A file from before an erasure has the same chain and families as one from after it. So a file
- * with copies has a *stamp*, made from `uncut` of struct erased, which rises with each compaction
- * that erases. A start drops a file with a lower stamp, such as one that was put back from a copy
- * of the directory. */
+ * with copies has a *stamp*, a checksum of the deletions that the last compaction with erasures has
+ * carried out. segments/erased has the same, and a start drops a file with another stamp, such as
+ * one from a copy of the directory. Version 0.6.0 drops a file whose stamp is below a segment's
+ * number, so the highest bit is set. */
 #define RUN_STAMP_MAX 0x7fffffffU
-static inline uint32_t run_stamp_of(uint64_t uncut)
+static inline uint32_t run_stamp_of(struct span fingerprints)
 {
-    return uncut < RUN_STAMP_MAX ? (uint32_t)uncut + 1 : RUN_STAMP_MAX;
+    return (crc32c(0, fingerprints.ptr, fingerprints.len) & RUN_STAMP_MAX) | 0x40000000U;
 }
 
 struct run_entry {

@@ -182,6 +182,8 @@ enum err reader_next(struct scans *scans, struct reader *reader, struct event_vi
             continue;
         if (err != ERR_OK)
             return err;
+        if (wanted && scans_withhold(scans, ret_event))
+            return ERR_CORRUPT;
         ASSERT(!source_is_over(source));
         source_next(source);
         pager_progress(scans->pager);
@@ -394,8 +396,8 @@ static enum err find_deletion(struct scans *scans, struct reader *reader,
     }
     if (err != ERR_OK)
         return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
-    /* The event's deletion may lie in a corrupt stretch. Another replica knows. */
-    if ((holed || deletions->incomplete) && scans->has_replicas)
+    /* The event's deletion may lie in a corrupt stretch. */
+    if ((holed && scans_suspect_holes(scans)) || (deletions->incomplete && scans->has_replicas))
         return ERR_CORRUPT;
     /* The merge of all partitions points into an index that the lookup may have closed. */
     reader->source.cursor.valid &= !reader->source.ops->spans_bucket;

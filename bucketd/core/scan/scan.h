@@ -96,6 +96,20 @@ static inline void scans_count_lookup(struct scans *scans)
     pager_found(scans->pager, ++scans->lookups);
 }
 
+/* Whether a deletion that can't be read may have erased this event (deletion/deletions.h). */
+static inline bool scans_withhold(const struct scans *scans, const struct event_view *event)
+{
+    return deletions_lack_some(scans->deletions) && deletions_withholds(scans->deletions, event);
+}
+
+/* Whether a read must fail if a corrupt stretch could hide a trim. Another replica can answer it.
+ * A sole replica refuses only if it is used for deletions. */
+static inline bool scans_suspect_holes(const struct scans *scans)
+{
+    const struct deletions *deletions = scans->deletions;
+    return deletions->possible && (scans->has_replicas || deletions_are_used(deletions));
+}
+
 /* Where an event's record begins. `position` is its offset in the segment's file. */
 struct event_address {
     uint64_t segment;

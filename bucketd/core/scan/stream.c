@@ -22,6 +22,7 @@
 
 #include "bucketd/core/scan/listed.h"
 #include "common/assert.h"
+#include "proto/deletion.h"
 
 /* The following functions return ERR_CHANGED if the runs can't be used. */
 static enum err find_part(struct scans *scans, struct run_search *search, struct source *source);
@@ -110,8 +111,9 @@ static enum err find_newest(struct scans *scans, struct run_search *search, stru
         return err;
     if (!uuid_equal(&found->partition_key, &source->partition_key))
         return ERR_NOTFOUND;
-    /* A corrupt stretch may hide a trim of the stream. Another replica knows. */
-    if (holed && scans->deletions->possible && scans->has_replicas)
+    /* A corrupt stretch may hide a trim of any stream but `$deletions`. */
+    if (holed && scans_suspect_holes(scans) &&
+        (scans->has_replicas || !is_deletions(&source->partition_key, source->stream)))
         return ERR_CORRUPT;
     if (!skip_trimmed(scans, source))
         return ERR_NOTFOUND;

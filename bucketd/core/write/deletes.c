@@ -12,7 +12,7 @@
  * 4. The result is attached to the event, and described as JSON in its metadata.
  *
  * The event only hides what it deletes. Compaction removes the content later, so a start reads
- * again the deletions that aren't carried out yet (deletes_load).
+ * again the deletions that aren't carried out yet (deletes_load.c).
  *
  * The result trims the stream from `first_before` to `first`, and erases the versions below
  * `erased_below` and those in `versions`. A *pending* event is one that a group hasn't
@@ -26,7 +26,6 @@
 #include "bucketd/core/events/ack_floor.h"
 #include "bucketd/core/log/event.h"
 #include "common/json_quote.h"
-#include "common/partition_map.h"
 #include "common/stream_name.h"
 #include "proto/receipts.h"
 
@@ -56,9 +55,6 @@ static const struct pending *pass_over(struct taking *taking, const struct chain
                                        const struct pending *pending, struct bisection *versions);
 static bool take(struct taking *taking, const struct chain *chain, const struct pending *pending);
 static void describe_one(struct buf *text, const struct deletion *deletion);
-static uint64_t end_of_deletions(struct events *events, uint32_t partition, uint64_t count);
-static bool is_lost(const struct events *events, enum err err);
-static enum err readable_end(struct events *events, uint32_t partition, uint64_t *ret_next);
 
 const char *deletes_problem(const struct msg_append_req *req, const struct rec_new_event *events)
 {
@@ -355,88 +351,4 @@ static void describe_one(struct buf *text, const struct deletion *deletion)
         buf_printf(text, "%s%" PRIu64, i == 0 ? ",\"erased\":[" : ",",
                    deletion_version(deletion->versions, i));
     buf_printf(text, deletion->versions.len > 0 ? "]}" : "}");
-}
-
-/* --- at a start --- */
-
-/* Reads each partition's `$deletions` from the first event that compaction hasn't finished, up to
- * the last committed one. If a repair may bring an unreadable one back, `incomplete` is set. */
-void deletes_load(struct events *events)
-{
-    struct deletions *deletions = events->deletions;
-    const struct span name = span_str(DELETIONS_STREAM);
-    bool lacks_some = false;
-    deletions->incomplete = false;
-    for (uint32_t slot = 0; slot < events->partitions.count; slot++) {
-        const uint32_t partition =
-            partition_at(events->config->bucket, slot, events->config->bucket_count);
-        const struct uuid key = deletions_key(partition);
-        struct stream_ends ends = {0};
-        enum err err = versions_ends(events, partition, &key, name, &ends);
-        /* A start doesn't load which streams had erasures, so transactions' guards must assume that
-         * all had one at the last deletion. */
-        if (err != ERR_OK || ends.next > 0)
-            last_erasures_forget(&deletions->last, partition,
-                                 end_of_deletions(events, partition, ends.next));
-        lacks_some |= err != ERR_OK;
-        if (is_lost(events, err))
-            err = readable_end(events, partition, &ends.next);
-        deletions->incomplete |= err != ERR_OK;
-        uint64_t version = min_u64(erased_version(&deletions->done, slot), ends.next);
-        for (; version < ends.next; version++) {
-            struct event_view event;
-            err = query_read(events, partition, &key, name, version, &event);
-            lacks_some |= err != ERR_OK;
-            if (err != ERR_OK)
-                deletions->incomplete |= !is_lost(events, err);
-            else if (event.sequence >= events->partitions.list[slot].watermark)
-                break;
-            else
-                deletions_take(deletions, &event);
-        }
-        deletions_set_length(deletions, partition, version);
-    }
-    if (lacks_some)
-        log_error(events->env->log, "deletion.unreadable",
-                  "effect=\"erased events stay on the disk, and %s\" help=\"%s\"",
-                  raft_is_alone(events->raft) ? "may be shown" : "other replicas answer reads",
-                  "sierradb verify shows which part of the log is corrupt");
-}
-
-/* Returns the sequence after the last of `count` events of `$deletions`, or in doubt the
- * partition's end. */
-static uint64_t end_of_deletions(struct events *events, uint32_t partition, uint64_t count)
-{
-    const struct uuid key = deletions_key(partition);
-    struct event_view last;
-    if (count > 0 &&
-        query_read(events, partition, &key, span_str(DELETIONS_STREAM), count - 1, &last) == ERR_OK)
-        return last.sequence + 1;
-    return wal_next_seq(events->wal, partition);
-}
-
-/* Returns true if no repair can bring a deletion back, because there is no other replica. The other
- * erasures then don't wait for it. Nobody is told that it was carried out, since it can't be listed
- * either. */
-static bool is_lost(const struct events *events, enum err err)
-{
-    return err == ERR_CORRUPT && raft_is_alone(events->raft);
-}
-
-/* Finds the next version of a partition's `$deletions` as far as it is readable. Corruption may
- * hide newer events. */
-static enum err readable_end(struct events *events, uint32_t partition, uint64_t *ret_next)
-{
-    struct index_stream found = {0};
-    uint32_t part = 0;
-    bool holed = false;
-    const enum err err =
-        segments_find_stream(events->segments, partition, span_str(DELETIONS_STREAM),
-                             events->segments->count, &part, &found, &holed);
-    if (err != ERR_OK && err != ERR_CORRUPT)
-        return err;
-    const struct uuid key = deletions_key(partition);
-    const bool is_there = err == ERR_OK && uuid_equal(&found.partition_key, &key);
-    *ret_next = is_there ? found.first_version + found.count : 0;
-    return ERR_OK;
 }

@@ -116,6 +116,8 @@ static enum err prepare_copy(struct writer *writer, const struct schedule_timer 
     const enum err err = read_event(events, schedule, &event);
     if (err != ERR_OK || !extensions_schedule(event.extensions, &found))
         return err != ERR_OK ? err : ERR_CORRUPT;
+    if (scans_withhold(&events->scans, &event))
+        return ERR_CORRUPT;
     const struct uuid key = stream_name_key(&event.partition_key, event.stream);
     const struct own_write write = {
         .kind = OWN_SCHEDULE, .partition = schedule->partition, .key = key, .stream = event.stream};

@@ -215,6 +215,10 @@ enum err deletes_acknowledge(struct writer *writer, uint32_t link,
                              const struct msg_append_req *req) MUST_CHECK;
 /* Attaches these deletions to the event that is stored next, and describes them in its metadata. */
 void deletes_describe(struct events *events, struct span deletes, struct wal_event *event);
+
+/* --- deletes_load.c --- */
+/* Tells whether the log has the very deletions that deletions->done calls carried out. */
+bool deletes_fit_done(struct events *events);
 /* Reads the committed deletions that compaction hasn't carried out yet, at a start. */
 void deletes_load(struct events *events);
 

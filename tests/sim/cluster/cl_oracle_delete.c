@@ -38,9 +38,7 @@ void oracle_delete_see(struct oracle *oracle, uint32_t node, const struct rec_st
                         node, tx->index);
         return;
     }
-    /* A single replica may have lost the deletion, or failed to read it. */
-    const struct bucket *bucket = cluster_bucket(oracle->cluster, node);
-    if (oracle->cluster->crippled || (raft_is_alone(bucket->raft) && bucket->deletions.incomplete))
+    if (oracle->cluster->crippled)
         return;
     oracle->totals.emptied += is_emptied(event);
     if (is_emptied(event) && committed < sent->emptied_at) {
