@@ -388,10 +388,12 @@ static void end_turn(void *ctx)
         msg_pack_merging(child_outbox(d->child),
                          &(struct msg_merging){.is_active = d->is_merging});
     }
-    if (bucket_is_released(d->bucket))
+    if (bucket_is_released(d->bucket)) {
         child_released(d->child);
-    else if (d->stopping && bucket_idle(d->bucket) && all_sent(d))
+    } else if (d->stopping && bucket_idle(d->bucket) && all_sent(d)) {
+        bucket_record_stop(d->bucket);
         child_bye(d->child);
+    }
     child_flush(d->child);
 }
 

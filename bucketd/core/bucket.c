@@ -332,9 +332,10 @@ enum err bucket_open(struct bucket *bucket)
 static void find_unknown_ends(struct bucket *bucket, const struct wal_recovery *recovery)
 {
     const struct segments *segments = &bucket->segments;
+    const bool is_end_lost = recovery->lost_end || recovery->is_cut_short;
     for (uint32_t i = 0; i < bucket->events.partitions.count; i++)
-        bucket->events.partitions.list[i].end_unknown = recovery->lost_end;
-    if (recovery->lost_end)
+        bucket->events.partitions.list[i].end_unknown = is_end_lost;
+    if (is_end_lost)
         return;
     uint32_t last = segments->count - 1;
     while (last > 0 && !segments->list[last].hole_before)
@@ -363,6 +364,12 @@ void bucket_stop(struct bucket *bucket)
         raft_stop(bucket->raft);
         repairer_stop(bucket->repairer);
     }
+}
+
+void bucket_record_stop(struct bucket *bucket)
+{
+    if (bucket->copy == COPY_KEPT)
+        wal_record_stop(bucket->wal);
 }
 
 void bucket_transfer(struct bucket *bucket, uint32_t node)

@@ -149,6 +149,8 @@ void bucket_stop(struct bucket *bucket);
 bool bucket_awaits_flush(const struct bucket *bucket);
 /* Nothing in flight: no job runs, no answer is owed. */
 bool bucket_idle(const struct bucket *bucket);
+/* Once a bucket that stops is idle: records where its log ends. It waits for the disk. */
+void bucket_record_stop(struct bucket *bucket);
 
 /* This copy isn't wanted, the others do without it, and its files are removed: the process ends. */
 bool bucket_is_released(const struct bucket *bucket);

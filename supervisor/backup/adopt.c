@@ -12,7 +12,8 @@
  *    missing.
  *
  * Corrupt or missing segments are passed over only if the caller has announced them. If the last
- * segment is corrupt, its end is unknown and step 3 is left out: the log is then read-only.
+ * segment is corrupt, its end is unknown and step 3 is left out: the log is then read-only. If
+ * that segment was cut short, which its bytes may not show, segments/newest records the loss.
  *
  * The steps aren't atomic. The restore runs them on its own copy, which becomes the data directory
  * only when it is complete. */
@@ -33,6 +34,7 @@
 
 static enum err adopt_segment(struct disk *disk, const struct wal_config *config, uint64_t segment,
                               uint64_t disk_id);
+static bool is_cut_short(struct disk *disk, const struct wal_config *config, uint64_t segment);
 static enum err begin_segment(struct disk *disk, const struct adoption *adoption, uint64_t disk_id,
                               struct buf *sequences);
 static enum err write_segment(struct disk *disk, const struct adoption *adoption,
@@ -100,12 +102,16 @@ bool adopt_log(const struct adoption *adoption, const struct log *log, struct bu
             err = ERR_OK;
         segment += err == ERR_OK;
     }
+    const bool is_cut =
+        err == ERR_OK && adoption->corrupt && is_cut_short(disk, config, segment - 1);
     if (err == ERR_OK)
-        err = begin_segment(disk, adoption, disk_id, sequences);
+        err = is_cut ? ERR_CORRUPT : begin_segment(disk, adoption, disk_id, sequences);
     *ret_read_only = adoption->corrupt && err == ERR_CORRUPT;
     if (*ret_read_only) {
         struct format_salt salt = wal_salt(config, 0);
-        err = wal_newest_write(disk, &salt, segment - 1, disk_id);
+        const struct end_record end = {
+            .segment = segment - 1, .disk_id = disk_id, .synced = is_cut ? UINT64_MAX : 0};
+        err = wal_newest_write_with_end(disk, &salt, &end);
     }
     disk_posix_close(disk);
     if (err != ERR_OK)
@@ -158,6 +164,21 @@ static enum err adopt_segment(struct disk *disk, const struct wal_config *config
     buf_release(&what);
     buf_release(&checkpoint);
     return err == ERR_OK && !(begins && front.sealed) ? ERR_CORRUPT : err;
+}
+
+/* A backup seals its last segment unless entries are missing in it. If no corruption explains why
+ * it didn't, they were missing at the end. */
+static bool is_cut_short(struct disk *disk, const struct wal_config *config, uint64_t segment)
+{
+    const struct wal_scan scan = {0};
+    struct wal_reader reader;
+    struct wal_front front;
+    struct wal_pass pass;
+    if (wal_pass_open(&pass, &reader, disk, config, segment, &scan, &front) != ERR_OK)
+        return false;
+    const bool is_cut = !front.sealed && wal_pass_run(&pass) == ERR_OK && pass.hole_first == 0;
+    wal_pass_close(&pass);
+    return is_cut;
 }
 
 /* Steps 3 and 4. The old cluster's votes and members end here. Also prints each partition's last

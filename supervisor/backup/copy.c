@@ -17,6 +17,7 @@
 #include "common/layout.h"
 #include "supervisor/backup/unsettled.h"
 #include "supervisor/files/sums.h"
+#include "supervisor/files/whole_end.h"
 
 /* One bucket's copy. */
 struct bucket_copy {
@@ -55,6 +56,7 @@ static bool has_no_data_after(const struct bucket_copy *bucket, struct entries *
 static bool reuse(struct bucket_copy *bucket, uint64_t segment, uint64_t bytes);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
 static bool salvage_newest(struct bucket_copy *bucket, uint64_t segment);
+static bool has_lost_end(const struct bucket_copy *bucket, uint64_t segment);
 static bool find_end(struct bucket_copy *bucket, uint64_t segment, const char *path);
 static bool keep_corrupt(struct bucket_copy *bucket, uint64_t segment);
 static bool note_copied(struct copy *copy, const char *name);
@@ -352,11 +354,13 @@ static bool salvage_newest(struct bucket_copy *bucket, uint64_t segment)
 {
     struct copy *copy = bucket->copy;
     const struct layout_name name = log_name(bucket, segment);
+    const bool is_cut_short = has_lost_end(bucket, segment);
     bool unreadable = false;
     if (!store_put(&copy->to, name.text, copy->from, &copy->pace, &unreadable))
         return false;
+    bucket->done.end_lost |= is_cut_short;
     enum err err = ERR_CORRUPT;
-    if (find_end(bucket, segment, log_path(bucket, segment).text) && !unreadable) {
+    if (find_end(bucket, segment, log_path(bucket, segment).text) && !unreadable && !is_cut_short) {
         const struct prefix prefix = {.from = bucket->to,
                                       .to = bucket->to,
                                       .wal = &bucket->wal,
@@ -371,6 +375,19 @@ static bool salvage_newest(struct bucket_copy *bucket, uint64_t segment)
         return keep_corrupt(bucket, segment);
     fprintf(stderr, "sierradb: %s/%s: %s\n", copy->to.dir, name.text, err_text(err));
     return false;
+}
+
+/* Only the node's files can tell, since a backup has no segments/newest. If the segment can't be
+ * read, its copy shows that. */
+static bool has_lost_end(const struct bucket_copy *bucket, uint64_t segment)
+{
+    struct whole_end found;
+    if (whole_end_look(bucket->from, &bucket->wal, segment, &found) != ERR_OK ||
+        found.shortfall == NULL)
+        return false;
+    struct layout_path path = log_path(bucket, segment);
+    on_problem(path.text, WAL_ROT, found.end, found.shortfall);
+    return true;
 }
 
 /* Of the copy, in this segment or the last one before that tells. False: entries of this segment

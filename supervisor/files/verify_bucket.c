@@ -25,6 +25,8 @@
 #include "supervisor/files/whole_end.h"
 
 #define HELD_KEEP_BYTES (16u << 20)
+/* Nothing tells a later segments/newest from a log that has lost its end. */
+#define IF_LATER        "; if only segments/newest is from a later copy of the directory, remove it"
 #define OUTDATED        "has deleted content that the log has lost; stop the node and remove it"
 
 struct walk {
@@ -59,10 +61,11 @@ struct held_entry {
 
 static void numbers_each(void *ctx, const char *name);
 static enum err walk_segments(struct walk *walk, const struct buf *numbers);
-static void segments_missing(struct walk *walk, uint64_t first, uint64_t last);
+static void segments_missing(struct walk *walk, uint64_t first, uint64_t last, const char *help);
 static enum err data_size(struct walk *walk, uint64_t segment, uint64_t *ret_size);
 static enum err walk_running(struct walk *walk);
-static enum err walk_segment(struct walk *walk, bool newest);
+static enum err walk_stopped(struct walk *walk);
+static enum err walk_segment(struct walk *walk, bool newest, const struct wal_ends *ends);
 static void compare_with_before(struct walk *walk, const struct wal_scan_result *now);
 static void open_index(struct walk *walk, bool sealed);
 static void close_index(struct walk *walk, uint64_t events);
@@ -172,31 +175,34 @@ static enum err walk_segments(struct walk *walk, const struct buf *numbers)
         if (data_size(walk, number, NULL) == ERR_NOTFOUND)
             continue;
         if (number > next)
-            segments_missing(walk, next, number - 1);
+            segments_missing(walk, next, number - 1, "");
         walk->segment = walk->salt.segment = number;
         if (next == 0 || number / INDEX_SUMMARY_SEGMENTS != (next - 1) / INDEX_SUMMARY_SEGMENTS)
             change_summary(walk);
         walk->out->end_damaged = walk->out->foreign = false;
-        bool last = i + 1 == count;
-        err = last && walk->out->running ? walk_running(walk) : walk_segment(walk, last);
+        if (i + 1 < count)
+            err = walk_segment(walk, false, NULL);
+        else
+            err = walk->out->running ? walk_running(walk) : walk_stopped(walk);
         next = number + 1;
     }
     if (err == ERR_OK && next < end)
-        segments_missing(walk, next, end - 1);
+        segments_missing(walk, next, end - 1, next > 0 ? IF_LATER : "");
     if (recorded == ERR_CORRUPT)
         index_problem(walk, "segments/newest is corrupt; it is rewritten at startup");
     return err;
 }
 
-static void segments_missing(struct walk *walk, uint64_t first, uint64_t last)
+static void segments_missing(struct walk *walk, uint64_t first, uint64_t last, const char *help)
 {
     walk->segment = first;
     walk->before_known = false;
     walk->hole = walk->out->end_damaged = true;
     if (first == last)
-        problem(walk, 0, "the file is missing");
+        problem(walk, 0, "the file is missing%s", help);
     else
-        problem(walk, 0, "the file is missing, and those of all segments up to %" PRIu64, last);
+        problem(walk, 0, "the file is missing, and those of all segments up to %" PRIu64 "%s", last,
+                help);
 }
 
 static enum err data_size(struct walk *walk, uint64_t segment, uint64_t *ret_size)
@@ -223,17 +229,27 @@ static enum err walk_running(struct walk *walk)
     enum err err = whole_end_find(walk->disk, &walk->config, walk->segment, &found);
     if (err == ERR_OK && found.damaged)
         problem(walk, found.end, "the newest write is corrupt");
+    if (err == ERR_OK && found.shortfall != NULL)
+        on_problem(walk, WAL_ROT, found.end, found.shortfall);
     if (err == ERR_OK && !found.sealed) {
         wal_data_path(walk->segment, false, path);
         wal_data_path(walk->segment + 1, false, later);
         disk_read_freeze(walk->disk, path, found.end, later);
     }
-    err = walk_segment(walk, true); /* which says what is wrong, if anything */
+    err = walk_segment(walk, true, NULL); /* which says what is wrong, if anything */
     disk_read_freeze(walk->disk, NULL, 0, NULL);
     return err;
 }
 
-static enum err walk_segment(struct walk *walk, bool newest)
+/* The newest segment of a stopped node, as a start will judge it. */
+static enum err walk_stopped(struct walk *walk)
+{
+    struct wal_ends ends;
+    const enum err err = wal_ends_read(walk->disk, &walk->salt, &ends);
+    return err == ERR_OK ? walk_segment(walk, true, &ends) : err;
+}
+
+static enum err walk_segment(struct walk *walk, bool newest, const struct wal_ends *ends)
 {
     struct verify_bucket *out = walk->out;
     struct wal_scan scan = {.ctx = walk,
@@ -241,7 +257,8 @@ static enum err walk_segment(struct walk *walk, bool newest)
                             .on_entry = on_entry,
                             .on_cut = on_cut,
                             .on_problem = on_problem,
-                            .config = &walk->config};
+                            .config = &walk->config,
+                            .ends = ends};
     struct wal_scan_result result = {0};
     uint64_t size = 0;
     enum err err = data_size(walk, walk->segment, &size);
@@ -524,7 +541,7 @@ static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const 
         walk->out->torn++; /* what an unfinished write left; a start removes it */
         return;
     }
-    problem(walk, offset, "%s", what);
+    problem(walk, offset, "%s%s", what, strcmp(what, WAL_END_UNREACHED) == 0 ? IF_LATER : "");
     if (offset <= FORMAT_BLOCK)
         walk->out->harmless++; /* what the other copy tells, or the segment before */
     else

@@ -15,17 +15,22 @@
 static enum err look(struct disk *disk, const struct wal_config *config, uint64_t segment,
                      struct whole_end *ret, bool *ret_torn)
 {
-    const struct wal_scan scan = {0};
+    const struct format_salt salt = wal_salt(config, segment);
+    struct wal_ends ends;
+    const struct wal_scan scan = {.ends = &ends};
     struct wal_reader reader;
     struct wal_front front;
     struct wal_pass pass;
-    enum err err = wal_pass_open(&pass, &reader, disk, config, segment, &scan, &front);
+    enum err err = wal_ends_read(disk, &salt, &ends);
+    if (err == ERR_OK)
+        err = wal_pass_open(&pass, &reader, disk, config, segment, &scan, &front);
     if (err != ERR_OK)
         return err;
     pass.deep = false;
     pass.complete = front.sealed;
     err = wal_pass_run(&pass);
-    *ret = (struct whole_end){.sealed = front.sealed, .end = pass.data_end};
+    *ret = (struct whole_end){
+        .sealed = front.sealed, .end = pass.data_end, .shortfall = pass.shortfall};
     *ret_torn = pass.torn_bytes > 0;
     wal_pass_close(&pass);
     return err;
@@ -43,4 +48,11 @@ enum err whole_end_find(struct disk *disk, const struct wal_config *config, uint
     err = look(disk, config, segment, ret, &torn);
     ret->damaged = torn && ret->end == before;
     return err;
+}
+
+enum err whole_end_look(struct disk *disk, const struct wal_config *config, uint64_t segment,
+                        struct whole_end *ret)
+{
+    bool torn = false;
+    return look(disk, config, segment, ret, &torn);
 }

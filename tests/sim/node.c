@@ -267,8 +267,9 @@ static void end_turn(struct node *node)
         return;
     start_jobs(node);
     if (node->stopping && bucket_idle(node->bucket)) {
-        node->dead = true;
         node->end = NODE_STOPPED;
+        bucket_record_stop(node->bucket); /* a crash point in it changes the end */
+        node->dead = true;
         if (node->job_count > 0)
             trace_fail(node->trace, "bucket_idle says yes while %u jobs are in flight",
                        node->job_count);

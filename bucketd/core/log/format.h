@@ -20,7 +20,8 @@
  *
  * segments/newest tells which segment is the newest, so that its loss is noticed: two copies of
  * newest_record, at 0 and at 4096, written in turn (by the segment's number). It is written when
- * the segment has its name and before anything in it is acknowledged.
+ * the segment has its name and before anything in it is acknowledged. The middle of each of its two
+ * blocks has an end_record, which tells how far that segment had come at least.
  *
  * Beside the data.evts of a sealed segment stands `groups`: the consumer groups as they were at its
  * end. It is a snapshot_header, and the changes that make them from nothing. Its last `timers_len`
@@ -73,6 +74,7 @@
 #define CHECKPOINT_MAGIC 0x54504b4342445253ull
 #define FOOTER_MAGIC     0x544f4f4642445253ull
 #define NEWEST_MAGIC     0x5453574e42445253ull
+#define END_MAGIC        0x53444e4542445253ull
 #define GROUPS_MAGIC     0x5350524742445253ull
 #define HOLDS_MAGIC      0x53444c4842445253ull
 #define ERASED_MAGIC     0x4453524542445253ull
@@ -210,11 +212,30 @@ _Static_assert(sizeof(struct segment_footer) == 104, "fixed layout");
 struct newest_record {
     uint64_t magic;
     uint32_t crc; /* of this struct with this field 0; salt: segment 0, its offset */
-    uint32_t reserved;
+    /* 1: the end records count. Versions up to 0.6.0 don't keep them up to date, and write 0 here
+     * at each start. */
+    uint32_t has_ends;
     uint64_t segment;
     uint64_t disk_id;
 };
 _Static_assert(sizeof(struct newest_record) == 32, "fixed layout");
+
+/* Flushes and the jobs that allocate space run side by side, so each has its own end_record. */
+enum end_writer { END_BY_FLUSH, END_BY_SPACE, END_WRITERS };
+#define END_RECORD_AT(writer) ((uint64_t)(writer) * FORMAT_BLOCK + FORMAT_BLOCK / 2)
+
+/* Lower bounds of the newest segment's file. Each is written only after it has become durable, so
+ * no crash leaves a file that falls short of them, and a record that is outdated is still true. */
+struct end_record {
+    uint64_t magic;
+    uint32_t crc; /* of this struct with this field 0; salt: segment 0, its offset */
+    uint32_t reserved;
+    uint64_t segment, disk_id, edition; /* as in the file's header */
+    uint64_t allocated;                 /* the file's length, until it is sealed */
+    uint64_t synced;                    /* the end of a batch with records */
+    uint64_t stopped_at;                /* the end of the last batch after a clean stop; else 0 */
+};
+_Static_assert(sizeof(struct end_record) == 64, "fixed layout");
 
 struct snapshot_header {
     uint64_t magic;

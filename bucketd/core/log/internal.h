@@ -68,7 +68,10 @@ struct wal_flush_job {
      * nobody would notice its loss. It stays so from flush to flush while the disk is full. */
     bool unrecorded;
     struct format_salt salt; /* for that record */
-    uint64_t disk_id;
+    /* The log's end after the last flush, and when a flush wrote it to segments/newest. */
+    struct end_record end;
+    uint64_t end_written_ns;
+    bool writes_end; /* this flush does */
     uint32_t base;
     uint64_t zeros_end; /* nobody else writes before it */
     uint64_t started_ns, ended_ns;
@@ -86,6 +89,7 @@ struct wal_space_job {
     uint64_t from, need, to; /* need <= to: what must be had at least */
     uint64_t zeros_from;     /* the space before it is only allocated */
     const uint8_t *zeros;    /* WAL_ZERO_BYTES of them */
+    struct end_record end;   /* names the open segment's file */
     uint64_t reached;
     enum err result;
 };
@@ -97,6 +101,7 @@ struct wal {
     uint32_t slots;
 
     uint64_t disk_id;
+    uint64_t edition; /* of the segment that records go to */
     struct wal_state tail;
     struct wal_undo undo;
     uint64_t durable_idx, durable_batch;
@@ -154,6 +159,8 @@ static inline bool wal_replicated(const struct wal *wal)
 void wal_group_open(struct wal *wal, struct wal_group *group);
 /* Gives the group its number and its marks. Its CRCs follow when it is written (batch_write). */
 void wal_group_close(struct wal *wal, struct wal_group *group);
+/* The end record of the segment that records go to, as yet without `synced`. */
+struct end_record wal_end_of(const struct wal *wal);
 /* The log can't go on: env->fatal. */
 void wal_failed(struct wal *wal, enum err err, const char *what);
 /* Preparing space, or a flush, has found room on the disk, or none. */
@@ -176,6 +183,10 @@ void wal_space_poll(struct wal *wal);
 enum err wal_spare_prepare(struct wal_space_job *job, struct disk *disk) MUST_CHECK;
 /* In a job: completes the segment that is left, and opens the next one. */
 enum err wal_roll_write(struct wal_flush_job *job, struct disk *disk) MUST_CHECK;
+
+/* --- write.c --- */
+/* Writes all of segments/newest at a start. synced: as in struct end_record. */
+enum err wal_record_start(struct wal *wal, uint64_t synced) MUST_CHECK;
 
 /* --- record.c --- */
 /* Encodes the CONFIG entry of idx 1, made from the settings. */

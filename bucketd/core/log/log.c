@@ -27,6 +27,7 @@ struct wal *wal_new(const struct wal_config *config, struct env *env,
     ASSERT(wal->tail.next_seq && wal->checkpoint_seq && wal->zeros && wal->lz4);
     wal->open = &wal->groups[0];
     wal->flush.wal = wal;
+    wal->flush.salt = wal_salt(config, 0);
     wal->ahead.wal = wal;
     wal->spare_job.wal = wal;
     return wal;
@@ -323,6 +324,14 @@ void wal_group_close(struct wal *wal, struct wal_group *group)
     group->number = ++wal->tail.batch_no;
     group->last_idx = wal->tail.last_idx;
     batch_close(&group->batch, &wal->tail, wal->undo.commit_idx);
+}
+
+struct end_record wal_end_of(const struct wal *wal)
+{
+    return (struct end_record){.segment = wal->head.segment,
+                               .disk_id = wal->disk_id,
+                               .edition = wal->edition,
+                               .allocated = wal->zeroed_end};
 }
 
 void wal_failed(struct wal *wal, enum err err, const char *what)

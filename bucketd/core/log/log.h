@@ -210,7 +210,8 @@ void wal_free(struct wal *wal);
  *
  * Segments are numbered from 0. Older ones may be missing: a warning names them, and reading them
  * fails. Where the newest one is missing, or nothing tells how it begins, the log is `damaged` and
- * `lost_end`: no records can be appended, and its state is the last one that is known.
+ * `lost_end`: no records can be appended, and its state is the last one that is known. Where it has
+ * less than segments/newest knows of, the log is `damaged` and `is_cut_short`.
  *
  * Errors: ERR_CORRUPT (the directory belongs to another cluster, bucket or format; the log line
  * names it), ERR_FULL (first start), ERR_IO. */
@@ -229,9 +230,13 @@ struct wal_recovery {
      * of; UINT64_MAX: nothing tells). Where entries can be cut, those above the commit hint may be
      * dead: on_cut has been told of them. Both 0: only records without entries are damaged. */
     uint64_t hole_first, hole_last;
-    bool lost_end; /* the newest segment is missing or has no beginning */
+    bool lost_end;     /* the newest segment is missing or has no beginning */
+    bool is_cut_short; /* it has lost its last batches, and nothing tells how many */
 };
 enum err wal_open(struct wal *wal, struct wal_recovery *ret_recovery) MUST_CHECK;
+/* Records a clean stop, which proves to the next start where the log ends. It waits for the disk,
+ * and does nothing while a job runs. The next flush takes the record back. */
+void wal_record_stop(struct wal *wal);
 /* The size of a segment's data.evts. Errors as of the disk. */
 enum err wal_data_bytes(struct disk *disk, uint64_t segment, uint64_t *ret_bytes) MUST_CHECK;
 /* Takes its result, once for each segment: adds it to wal_disk_bytes, or logs a missing file. */
@@ -441,6 +446,13 @@ static inline struct wal_stamps wal_checkpoint_stamps(const struct checkpoint *c
 
 /* --- whole segments, for rebuild, verify and dump --- */
 enum wal_problem { WAL_TORN = 1, WAL_ROT };
+/* The two problems of a newest segment that has lost its end. */
+#define WAL_END_CUT       "the log's end is lost: the file is cut short"
+#define WAL_END_UNREACHED "the log's end is lost: the file has less than segments/newest records"
+/* The end records of segments/newest. One that is missing or corrupt is all zeros. */
+struct wal_ends {
+    struct end_record by[END_WRITERS];
+};
 struct wal_scan {
     void *ctx;
     void (*on_batch)(void *ctx, const struct batch_mark *mark); /* may be NULL */
@@ -453,6 +465,8 @@ struct wal_scan {
                        const char *what); /* may be NULL */
     /* Whose log it is: then the segment before tells what a damaged front doesn't. May be NULL. */
     const struct wal_config *config;
+    /* Given for the log's newest segment: a lost end is then WAL_ROT. Otherwise NULL. */
+    const struct wal_ends *ends;
 };
 struct wal_scan_result {
     struct segment_header header;
@@ -469,6 +483,9 @@ struct wal_scan_result {
 /* What segments/newest says. ERR_NOTFOUND; ERR_CORRUPT: both copies are damaged. */
 enum err wal_newest_read(struct disk *disk, const struct format_salt *salt,
                          struct newest_record *ret_record) MUST_CHECK;
+/* Beside a running node, read them before the segment is opened. The only error is ERR_IO. */
+enum err wal_ends_read(struct disk *disk, const struct format_salt *salt,
+                       struct wal_ends *ret_ends) MUST_CHECK;
 /* Where a partition stood when a segment began, from the first copy of its checkpoint. Only these
  * few bytes are read and their CRC isn't checked: good for a guess that something else proves. */
 enum err wal_peek_next_seq(struct disk *disk, uint64_t segment, uint32_t partition,

@@ -69,14 +69,6 @@ enum err wal_open(struct wal *wal, struct wal_recovery *ret_recovery)
         err = measure(wal, &recovery);
     if (err == ERR_OK)
         err = newest_open(wal, &recovery);
-    /* Even what it says already may be in the page cache only, and go with the power. */
-    if (err == ERR_OK && !recovery.lost_end) {
-        err = wal_newest_write(disk, &salt, recovery.segment, wal->disk_id);
-        wal->flush.unrecorded = err == ERR_FULL;
-        err = wal->flush.unrecorded ? ERR_OK : err;
-    }
-    wal->flush.salt = salt;
-    wal->flush.disk_id = wal->disk_id;
     *ret_recovery = recovery;
     return err;
 }
@@ -231,6 +223,13 @@ static enum err newest_open(struct wal *wal, struct wal_recovery *recovery)
         newest_adopt(wal, &reader, &front, &pass);
         err = newest_settle(wal, &reader, &front, &pass);
     }
+    /* Even what segments/newest says already may be in the page cache only, and go with the power.
+     * It stays as it is while it proves a loss, or the last batch may not be durable. */
+    if (err == ERR_OK && !recovery->is_cut_short && !wal->no_room) {
+        err = wal_record_start(wal, wal->witness_due ? pass.data_end : pass.last_offset);
+        wal->flush.unrecorded = err == ERR_FULL;
+        err = wal->flush.unrecorded ? ERR_OK : err;
+    }
     wal_pass_release(&pass);
     wal_reader_close(&reader);
     recovery->lost_end = missing || (err == ERR_CORRUPT && wal_front_unknown(&front));
@@ -282,7 +281,9 @@ static enum err newest_read(struct wal *wal, struct wal_reader *reader,
                             struct wal_recovery *recovery, struct wal_front *front,
                             struct wal_pass *pass)
 {
+    struct wal_ends ends;
     struct wal_scan scan = {.ctx = wal,
+                            .ends = &ends,
                             .on_entry = recover_entry,
                             .on_cut = recover_cut,
                             .on_problem = recover_problem};
@@ -295,8 +296,10 @@ static enum err newest_read(struct wal *wal, struct wal_reader *reader,
         .config = &wal->config,
         .scan = &scan,
     };
-    enum err err = wal_front_find(reader, &wal->config, recovery->segment, front,
-                                  &pass->state.next_seq, &what);
+    enum err err = wal_ends_read(reader->disk, &pass->salt, &ends);
+    if (err == ERR_OK)
+        err = wal_front_find(reader, &wal->config, recovery->segment, front, &pass->state.next_seq,
+                             &what);
     if (err == ERR_CORRUPT)
         log_error(wal->env->log, "wal.refused", "segment=%llu what=\"%.*s\"",
                   (unsigned long long)recovery->segment, (int)what.len, (const char *)what.ptr);
@@ -328,6 +331,7 @@ static enum err newest_read(struct wal *wal, struct wal_reader *reader,
     recovery->entries = pass->entries;
     recovery->events = pass->events;
     recovery->torn_bytes = pass->torn_bytes;
+    recovery->is_cut_short = pass->shortfall != NULL;
     recovery->damaged = empty || pass->rots > 0;
     if (recovery->damaged)
         recovery->damage_offset = empty ? pass->data_start : pass->rot_offset;
@@ -358,6 +362,7 @@ static void newest_adopt(struct wal *wal, const struct wal_reader *reader,
         wal->disk_id = front->header.disk_id;
     else if (front->checkpoint.disk_id != 0)
         wal->disk_id = front->checkpoint.disk_id;
+    wal->edition = front->header.edition;
     wal->durable_idx = wal->tail.last_idx;
     wal->durable_batch = wal->tail.batch_no;
     uint64_t offset = wal->damaged ? pass->write_at : pass->data_end;
@@ -528,7 +533,9 @@ static enum err newest_zero(struct wal *wal, struct wal_reader *reader)
         wal->disk_full = true;
         wal->disk_bytes -= reader->size - reached;
         wal->zeroed_end = reached;
-        err = disk->ops->truncate(disk, wal->files.log, reached);
+        err = wal_record_start(wal, 0); /* or the cut would pass for a loss */
+        if (err == ERR_OK)
+            err = disk->ops->truncate(disk, wal->files.log, reached);
     }
     return err == ERR_OK ? disk->ops->sync(disk, wal->files.log) : err;
 }

@@ -1,5 +1,6 @@
 /* The pass over the batches of a segment, for recovery, verify and repair. It tells a torn tail (a
- * crash during a write) from rot (damage to what was synced). */
+ * crash during a write) from rot (damage to what was synced). Bad bytes were synced if a later mark
+ * follows them. At the log's end none does, so there the end records of segments/newest tell. */
 #include "bucketd/core/log/segment.h"
 #include "common/partition_map.h"
 
@@ -18,6 +19,10 @@ static const char contradiction[] = "batch contradicts its records";
 static bool is_alone(const struct wal_pass *pass);
 static enum err pass_bad_place(struct wal_pass *pass, bool whole, const char *what,
                                uint64_t *offset, bool *ret_end);
+static const char *find_shortfall(const struct wal_pass *pass, uint64_t offset,
+                                  const struct wal_behind *behind);
+static bool ends_as_no_crash_does(const struct wal_pass *pass, uint64_t offset,
+                                  const struct wal_behind *behind);
 static enum err batch_read(struct wal_pass *pass, uint64_t offset, struct batch_mark *ret_mark,
                            const uint8_t **ret_bytes, const char **ret_what);
 static const char *batch_apply(struct wal_pass *pass, const struct batch_mark *mark,
@@ -55,6 +60,8 @@ void wal_pass_begin(struct wal_pass *pass, const struct wal_front *front)
     pass->data_start = front->header.data_start;
     pass->data_limit = front->sealed ? front->footer.data_end : pass->reader->size;
     pass->footer = front->sealed ? &front->footer : NULL;
+    if (pass->scan->ends != NULL)
+        pass->expected = wal_end_expected(pass->scan->ends, &front->header);
     pass->state.term = checkpoint->term;
     pass->state.voted_for = checkpoint->voted_for;
     pass->state.last_idx = checkpoint->last_idx;
@@ -109,6 +116,10 @@ enum err wal_pass_run(struct wal_pass *pass)
         pass->data_end = pass->write_at = offset;
         end = pass->complete && offset == pass->data_limit;
     }
+    /* A backup seals its copy of the newest segment, so a footer doesn't prove that nothing came
+     * later. */
+    if (pass->shortfall == NULL && pass->data_limit < pass->expected.synced)
+        return pass_bad_place(pass, false, WAL_END_UNREACHED, &offset, &end);
     return ERR_OK;
 }
 
@@ -123,7 +134,11 @@ static enum err pass_bad_place(struct wal_pass *pass, bool whole, const char *wh
         return err;
     pass->write_at = max_u64(behind.nonzero_end,
                              min_u64(behind.last.offset + behind.last.bytes, pass->reader->size));
-    if (!pass->complete && !whole && behind.next == 0) {
+    if (behind.next == 0)
+        pass->shortfall = find_shortfall(pass, *offset, &behind);
+    if (pass->shortfall != NULL) {
+        what = pass->shortfall;
+    } else if (!pass->complete && !whole && behind.next == 0) {
         pass->torn_bytes = behind.nonzero_end - *offset;
         if (pass->torn_bytes > 0)
             wal_pass_problem(pass, WAL_TORN, *offset, what);
@@ -144,6 +159,49 @@ static enum err pass_bad_place(struct wal_pass *pass, bool whole, const char *wh
     *ret_end = behind.next == 0;
     *offset = behind.next;
     return ERR_OK;
+}
+
+/* The file's intact batches end at `offset`. Returns why the log must have gone further, or NULL if
+ * a crash explains this end. */
+static const char *find_shortfall(const struct wal_pass *pass, uint64_t offset,
+                                  const struct wal_behind *behind)
+{
+    const struct end_record *expected = &pass->expected;
+    const uint64_t size = pass->reader->size;
+    if (pass->scan->ends == NULL)
+        return NULL;
+    if (pass->footer != NULL)
+        return pass->data_limit < expected->synced ? WAL_END_UNREACHED : NULL;
+    if (size < pass->data_start)
+        return WAL_END_CUT;
+    if (offset < expected->synced)
+        return WAL_END_UNREACHED;
+    /* All records of a clean stop are there. Bytes behind it would show that the stop is an old
+     * one, from another copy of segments/newest. */
+    if (behind->nonzero_end <= expected->stopped_at)
+        return NULL;
+    /* Sealing has shortened the file, and its footer is torn. */
+    if (size == offset + sizeof(struct segment_footer) && behind->last.number == 0)
+        return NULL;
+    if (size < expected->allocated)
+        return WAL_END_UNREACHED;
+    const bool is_cut = size > expected->allocated && ends_as_no_crash_does(pass, offset, behind);
+    return is_cut ? WAL_END_CUT : NULL;
+}
+
+/* This judges a file whose length isn't recorded. Space is allocated in whole blocks, before a
+ * batch needs it, and a file that was written anew ends with an empty batch. */
+static bool ends_as_no_crash_does(const struct wal_pass *pass, uint64_t offset,
+                                  const struct wal_behind *behind)
+{
+    const uint64_t size = pass->reader->size;
+    if (size % FORMAT_BLOCK == 0)
+        return size == pass->data_start;
+    if (behind->last.number != 0)
+        return offset + behind->last.bytes > size;
+    if (offset == size)
+        return pass->last_bytes > BATCH_MARK_BYTES;
+    return size - offset < BATCH_MARK_BYTES && behind->nonzero_end > offset;
 }
 
 /* Damage may hide the first configuration: then the settings tell. */
@@ -384,7 +442,7 @@ static void end_adopt(struct wal_pass *pass, const struct wal_behind *behind)
         state->voted_for = mark->voted_for;
         state->batch_no = mark->number;
     }
-    known = known && end.idx >= pass->undo.commit_idx;
+    known = known && pass->shortfall == NULL && end.idx >= pass->undo.commit_idx;
     if (known && footer == NULL && mark->entries > 0)
         end = (struct wal_point){.idx = end.idx + mark->entries, .term = mark->term};
     struct wal_point last = wal_state_point(state);

@@ -137,11 +137,21 @@ enum err wal_file_write(struct disk *disk, const char *dir, const char *name,
 /* Removes a directory with its files; of_log: a whole log, with the directories in it. */
 enum err wal_dir_remove(struct disk *disk, const char *path, bool of_log) MUST_CHECK;
 
-/* --- segments/newest (newest.c); log.h has wal_newest_read --- */
+/* --- segments/newest (newest.c); log.h has the functions that read it --- */
 
 /* Notes which segment is the newest: durable afterwards. The salt's segment doesn't matter. */
 enum err wal_newest_write(struct disk *disk, const struct format_salt *salt, uint64_t segment,
                           uint64_t disk_id) MUST_CHECK;
+/* The same for a running log, which keeps the end records. `end` becomes that of END_BY_FLUSH. */
+enum err wal_newest_write_with_end(struct disk *disk, const struct format_salt *salt,
+                                   const struct end_record *end) MUST_CHECK;
+/* Replaces one end record. Does nothing if the file is missing. */
+enum err wal_end_write(struct disk *disk, const struct format_salt *salt, enum end_writer writer,
+                       const struct end_record *end, bool syncs) MUST_CHECK;
+/* The highest bounds that the records have for the file with this header; 0 where they have none.
+ */
+struct end_record wal_end_expected(const struct wal_ends *ends,
+                                   const struct segment_header *header);
 /* Before a new log begins. Durable with the next sync of the directory. */
 enum err wal_newest_forget(struct disk *disk) MUST_CHECK;
 
@@ -166,6 +176,7 @@ struct wal_pass {
     uint64_t data_start;
     uint64_t data_limit;                 /* where the footer begins, or the file ends */
     const struct segment_footer *footer; /* NULL: it isn't sealed */
+    struct end_record expected;          /* by scan->ends */
     struct wal_state state;              /* at data_start; moved along */
     struct wal_undo undo;                /* entries above the highest commit hint */
 
@@ -177,6 +188,7 @@ struct wal_pass {
     uint64_t write_at;                             /* behind data_end and all that isn't zero */
     uint64_t problems, rots, rot_offset, rot_last; /* first and last rot */
     bool behind_damage;                            /* the batch before this one is damaged */
+    const char *shortfall;                         /* a WAL_END_ text if the log's end is lost */
     enum pass_sequences sequences;
     /* The entries that damage hides; 0: none. hole_last UINT64_MAX: nobody tells where the log
      * ends.

@@ -14,6 +14,7 @@ static bool may_grow(const struct wal *wal, enum wal_room room);
 static enum err space_roll(struct wal *wal, uint64_t bound);
 static void roll(struct wal *wal);
 static void ahead_work(struct job *base, struct disk *disk);
+static enum err record_length(struct wal_space_job *job, struct disk *disk);
 static void ahead_done(struct job *base);
 static void spare_work(struct job *base, struct disk *disk);
 static enum err spare_create(struct wal_space_job *job, struct disk *disk);
@@ -157,6 +158,7 @@ static void space_ahead(struct wal *wal, uint64_t need, bool awaited)
     job->files = wal->files;
     job->segment = wal->head.segment;
     job->zeros = wal->zeros;
+    job->end = wal_end_of(wal);
     job->from = wal->zeroed_end;
     job->need = align_up(need, FORMAT_BLOCK);
     uint64_t step_end = align_up(wal->zeroed_end + wal->step, FORMAT_BLOCK);
@@ -273,7 +275,7 @@ void wal_segment_begin(struct wal *wal, uint64_t segment, struct wal_handles fil
     wal->head = (struct lsn){.segment = segment, .offset = data_start};
     wal->base = wal_salt_base(&salt);
     wal->sealed = wal->has_cuts = wal->leaving = false;
-    wal->ahead.need = 0;
+    wal->ahead.need = wal->edition = 0;
     wal->segment_batches = wal->segment_entries = wal->segment_events = wal->segment_first_idx = 0;
     wal->events_before = wal->tail.events;
     wal->checkpoint_reached = wal->tail.stamps.reached;
@@ -317,6 +319,27 @@ static void ahead_work(struct job *base, struct disk *disk)
 {
     struct wal_space_job *job = (struct wal_space_job *)base;
     job->result = space_get(job, disk);
+    if (job->reached == job->from || (job->result != ERR_OK && job->result != ERR_FULL))
+        return;
+    const enum err err = record_length(job, disk);
+    if (err != ERR_OK)
+        job->result = err;
+}
+
+/* The new length is durable, and then recorded, before any batch enters the new space. So a file
+ * that has lost a batch by a cut is shorter than its record. A full disk may leave the old record:
+ * the space is needed more, since deletions are appended too. */
+static enum err record_length(struct wal_space_job *job, struct disk *disk)
+{
+    const bool is_synced = job->reached > job->zeros_from; /* with its zeros */
+    enum err err = is_synced ? ERR_OK : disk->ops->sync(disk, job->files.space);
+    if (err != ERR_OK) {
+        job->reached = job->from;
+        return err;
+    }
+    job->end.allocated = job->reached;
+    err = wal_end_write(disk, &job->wal->flush.salt, END_BY_SPACE, &job->end, true);
+    return err == ERR_FULL ? ERR_OK : err;
 }
 
 static void ahead_done(struct job *base)

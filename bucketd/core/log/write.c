@@ -1,8 +1,13 @@
-/* Groups of records go to the disk: one flush at a time, in a job. */
+/* Groups of records go to the disk: one flush at a time, in a job. segments/newest follows them. */
 #include "bucketd/core/log/internal.h"
 
+/* A flush writes the end record at most so often, and a witness always does. Neither syncs it. */
+#define END_INTERVAL_NS (100 * NS_PER_MS)
+
 static void flush_start(struct wal *wal);
+static void prepare_end(struct wal *wal, const struct wal_group *group);
 static void flush_work(struct job *job, struct disk *disk);
+static enum err record_end(struct wal_flush_job *job, struct disk *disk);
 static void flush_done(struct job *job);
 
 void wal_flush(struct wal *wal)
@@ -42,6 +47,28 @@ bool wal_flush_witness(struct wal *wal)
     return true;
 }
 
+/* The length may be less than the recorded one, after a clean stop. So the record of that stop is
+ * replaced last. */
+enum err wal_record_start(struct wal *wal, uint64_t synced)
+{
+    struct wal_flush_job *job = &wal->flush;
+    job->end = wal_end_of(wal);
+    job->end.synced = synced;
+    const enum err err = wal_end_write(wal->env->disk, &job->salt, END_BY_SPACE, &job->end, true);
+    return err == ERR_OK ? wal_newest_write_with_end(wal->env->disk, &job->salt, &job->end) : err;
+}
+
+void wal_record_stop(struct wal *wal)
+{
+    struct wal_flush_job *job = &wal->flush;
+    if (job->end.stopped_at != 0 || wal->flushing || wal->failed || wal->damaged || job->unrecorded)
+        return;
+    job->end.stopped_at = wal->durable.offset;
+    const enum err err = wal_end_write(wal->env->disk, &job->salt, END_BY_FLUSH, &job->end, true);
+    if (err != ERR_OK) /* The next start is then one as after a crash. */
+        log_warn(wal->env->log, "wal.stop_not_recorded", "error=%s", err_name(err));
+}
+
 static void flush_start(struct wal *wal)
 {
     struct wal_group *group = wal->open;
@@ -59,6 +86,7 @@ static void flush_start(struct wal *wal)
     job->base = wal->base;
     job->zeros_end = wal->zeroed_end;
     job->started_ns = wal->env->ops->now_ns(wal->env);
+    prepare_end(wal, group);
     wal->flushing = job->running = true;
     wal->witness_due = group->batch.records > 0;
     wal->segment_batches++;
@@ -67,6 +95,17 @@ static void flush_start(struct wal *wal)
     wal_group_open(wal, wal->open);
     env_start_job(wal->env, &job->job);
     wal_space_poll(wal);
+}
+
+static void prepare_end(struct wal *wal, const struct wal_group *group)
+{
+    struct wal_flush_job *job = &wal->flush;
+    const uint64_t synced = group->rolls ? 0 : job->end.synced;
+    job->unrecorded |= job->end.stopped_at != 0;
+    job->end = wal_end_of(wal);
+    job->end.synced = synced;
+    job->writes_end =
+        group->batch.records == 0 || job->started_ns - job->end_written_ns >= END_INTERVAL_NS;
 }
 
 /* In the pool: touches only the job and its group, and asks for the time. */
@@ -82,14 +121,27 @@ static void flush_work(struct job *base, struct disk *disk)
     }
     if (job->unrecorded) {
         job->what = "record of the newest segment";
-        job->result = wal_newest_write(disk, &job->salt, group->batch.at.segment, job->disk_id);
+        job->result = wal_newest_write_with_end(disk, &job->salt, &job->end);
         if (job->result != ERR_OK)
             return;
         job->unrecorded = false;
     }
     job->what = "write of a batch";
     job->result = batch_write_sync(&group->batch, job->base, disk, group->file, job->zeros_end);
+    if (job->result == ERR_OK && group->batch.records > 0)
+        job->end.synced = batch_next_offset(&group->batch);
+    if (job->result == ERR_OK && job->writes_end)
+        job->result = record_end(job, disk);
     job->ended_ns = job->wal->env->ops->now_ns(job->wal->env);
+}
+
+/* The batch is durable, so a full disk is no reason to hold it back. */
+static enum err record_end(struct wal_flush_job *job, struct disk *disk)
+{
+    job->what = "record of the log's end";
+    job->end_written_ns = job->started_ns;
+    const enum err err = wal_end_write(disk, &job->salt, END_BY_FLUSH, &job->end, false);
+    return err == ERR_FULL ? ERR_OK : err;
 }
 
 static void flush_done(struct job *base)

@@ -37,7 +37,7 @@ struct repairer {
     struct repair_notes noted;
     bool newest;       /* the newest segment is damaged */
     bool newest_waits; /* its repair waits for that of the segment before it */
-    bool newest_lost;  /* it is missing, or its beginning is: the votes in it are lost */
+    bool newest_lost;  /* it is missing, or its beginning or its end is: votes may be lost */
     uint64_t opened_ns;
     bool stopping, running;
     uint64_t whole_segment, whole_ns;
@@ -115,7 +115,7 @@ void repairer_open(struct repairer *repairer, const struct wal_recovery *recover
     remove_leftover(repairer);
     repairer->opened_ns = repairer->env->ops->now_ns(repairer->env);
     repairer->newest = recovery->damaged;
-    repairer->newest_lost = recovery->lost_end;
+    repairer->newest_lost = recovery->lost_end || recovery->is_cut_short;
 }
 
 static void remove_leftover(struct repairer *repairer)

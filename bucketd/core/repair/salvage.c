@@ -42,13 +42,20 @@ void salvage_release(struct salvage *salvage)
 /* ERR_CORRUPT: its beginning can't be read. Read errors behind the beginning count as damage. */
 static enum err read_segment(struct salvage *salvage, struct disk *disk)
 {
-    struct wal_scan scan = {
-        .ctx = salvage, .on_entry = on_entry, .on_record = on_record, .on_cut = on_cut};
+    const struct format_salt salt = wal_salt(&salvage->config, salvage->segment);
+    struct wal_ends ends;
+    struct wal_scan scan = {.ctx = salvage,
+                            .on_entry = on_entry,
+                            .on_record = on_record,
+                            .on_cut = on_cut,
+                            .ends = salvage->newest ? &ends : NULL};
     struct wal_reader reader = {0};
     struct wal_front front;
     struct wal_pass pass;
-    enum err err =
-        wal_pass_open(&pass, &reader, disk, &salvage->config, salvage->segment, &scan, &front);
+    enum err err = salvage->newest ? wal_ends_read(disk, &salt, &ends) : ERR_OK;
+    if (err != ERR_OK)
+        return err;
+    err = wal_pass_open(&pass, &reader, disk, &salvage->config, salvage->segment, &scan, &front);
     if (err != ERR_OK)
         return err == ERR_NOTFOUND || err == ERR_IO ? ERR_CORRUPT : err;
     pass.complete = front.sealed || !salvage->newest;
@@ -68,7 +75,7 @@ static enum err read_segment(struct salvage *salvage, struct disk *disk)
 static void take_end(struct salvage *salvage, const struct wal_pass *pass,
                      const struct wal_front *front)
 {
-    if (front->sealed) {
+    if (front->sealed && pass->shortfall == NULL) {
         salvage->end_known = salvage->end_chain_known = true;
         salvage->end_idx = front->footer.last_idx;
         salvage->end_chain = front->footer.last_chain;

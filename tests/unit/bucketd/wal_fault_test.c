@@ -329,12 +329,13 @@ static void expect_append(struct run *run, uint64_t last, uint64_t data_end)
     memcpy(run->positions[last + 2], positions, sizeof positions);
 }
 
-START_TEST(cut_at_any_length_the_whole_batches_come_back)
+/* Zeros follow what was written, and nothing records that more had been synced. */
+START_TEST(torn_at_any_length_the_whole_batches_come_back)
 {
     struct image image;
     image_make(&image, 0xc1);
     struct run *run = image.run;
-    uint64_t refused = 0, ends = 0, last_seen = 0;
+    uint64_t refused = 0, whole_first = 0, ends = 0, last_seen = 0;
     for (size_t len = 0; len <= image.bytes.len; len++) {
         if (len > image.first_end && len < image.bytes.len && len % BYTE_STEP != 0)
             continue;
@@ -342,11 +343,18 @@ START_TEST(cut_at_any_length_the_whole_batches_come_back)
         image.touched = true;
         image_reset(&image);
         mem_disk_resize(run->mem, DATA_0, len);
+        mem_disk_resize(run->mem, DATA_0, image.file_size);
+        ck_assert_int_eq(wal_newest_forget(&run->mem->disk), ERR_OK);
+        /* Zeros that the image has there anyway count as written. */
+        size_t written = len;
+        while (written < image.bytes.len && image.bytes.ptr[written] == 0)
+            written++;
+        whole_first += written >= image.first_end && len < image.first_end;
         run->acked = 0;
         enum err err = run_open(run, &recovery);
         if (err == ERR_CORRUPT || recovery.damaged) {
             ck_assert_uint_lt(
-                len,
+                written,
                 image.first_end); /* what the first start wrote was synced before it had a name */
             refused++;
             run_kill(run);
@@ -357,7 +365,7 @@ START_TEST(cut_at_any_length_the_whole_batches_come_back)
         uint64_t last = wal_last_idx(run->wal);
         bool more = last > last_seen;
         ck_assert_uint_eq(run->seen, last);
-        ck_assert(recovery.data_end <= max_u64(len, recovery.data_start));
+        ck_assert(recovery.data_end <= max_u64(written, recovery.data_start));
         ck_assert_uint_ge(last, last_seen);
         ends += more;
         last_seen = last;
@@ -367,7 +375,7 @@ START_TEST(cut_at_any_length_the_whole_batches_come_back)
     }
     ck_assert_uint_eq(last_seen, image.last_idx);
     ck_assert_uint_ge(ends, 10);
-    ck_assert_uint_eq(refused, image.first_end);
+    ck_assert_uint_eq(refused + whole_first, image.first_end);
     image_free(&image);
 }
 END_TEST
@@ -501,7 +509,7 @@ int main(void)
     tcase_add_test(tcase, a_full_disk_at_any_operation_is_no_failure_of_what_was_promised);
     tcase_add_test(tcase, what_recovery_found_only_in_the_page_cache_is_durable_afterwards);
     SLOW(tcase_add_test(tcase, every_byte_flipped_is_detected_or_irrelevant));
-    SLOW(tcase_add_test(tcase, cut_at_any_length_the_whole_batches_come_back));
+    SLOW(tcase_add_test(tcase, torn_at_any_length_the_whole_batches_come_back));
     SLOW(tcase_add_test(tcase, sectors_in_the_wrong_place_or_of_another_time_are_detected));
     tcase_add_test(tcase, behind_a_hole_the_rest_is_still_delivered);
     tcase_add_test(tcase, damage_in_an_older_segment_is_found_by_a_scan_and_never_torn);

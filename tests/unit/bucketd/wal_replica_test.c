@@ -415,10 +415,11 @@ START_TEST(a_damaged_log_without_other_replicas_takes_nothing)
 END_TEST
 
 /* Damage up to the end: the mark of a batch with entries says what there was. Where it has a vote,
- * or something stands behind it, nobody knows, and the log must not vote. */
+ * something stands behind it, or segments/newest knows of later ones, nobody knows, and the log
+ * must not vote. */
 START_TEST(a_log_that_cannot_tell_what_it_had_come_to_does_not_vote)
 {
-    for (int kept = 0; kept < 3; kept++) {
+    for (int kept = 0; kept < 4; kept++) {
         struct wal_recovery recovery;
         struct history history = history_make(3, 14);
         struct run *run = history.run;
@@ -426,9 +427,11 @@ START_TEST(a_log_that_cannot_tell_what_it_had_come_to_does_not_vote)
         damage(&history, last - 1);
         damage(&history, last);
         change(run, history.at[last + 1], history.at[vote + 2], kept == 1 ? 0x55 : 0);
+        if (kept != 2)
+            ck_assert_int_eq(wal_newest_forget(&run->mem->disk), ERR_OK);
         ck_assert_int_eq(run_open(run, &recovery), ERR_OK);
         ck_assert(recovery.damaged && recovery.hole_first > 0 && recovery.hole_first <= 15);
-        if (kept < 2) {
+        if (kept < 3) {
             ck_assert_uint_eq(recovery.hole_last, UINT64_MAX);
             ck_assert_int_eq(wal_fits(run->wal, WAL_TERM_BOUND, ROOM_MUST), ERR_CORRUPT);
         } else {

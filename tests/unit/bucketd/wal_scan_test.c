@@ -261,6 +261,7 @@ START_TEST(a_segment_is_not_the_last_because_the_next_cannot_be_opened)
 }
 END_TEST
 
+/* A start agrees only if the file ends with a block, and its length isn't recorded. */
 START_TEST(a_file_that_ends_in_a_batch_is_torn_there)
 {
     struct run *run = small_log_new(1);
@@ -273,6 +274,8 @@ START_TEST(a_file_that_ends_in_a_batch_is_torn_there)
     expect_problem(run, 2, WAL_TORN, offset, "batch cut off");
     mem_disk_resize(run->mem, small_log_path(2), offset + 3);
     expect_problem(run, 2, WAL_TORN, offset, "batch mark");
+    mem_disk_resize(run->mem, small_log_path(2), align_up(offset + 3, FORMAT_BLOCK));
+    ck_assert_int_eq(wal_newest_forget(&run->mem->disk), ERR_OK);
     const struct wal_recovery recovery = small_log_reopen(run);
     ck_assert(recovery.torn_bytes == 3 && recovery.data_end == offset && recovery.entries == 3 &&
               !recovery.damaged);
