@@ -8,6 +8,7 @@
 
 #include "common/assert.h"
 #include "common/limits.h"
+#include "common/name_hash.h"
 
 #define UUID_BARE_LEN 32u
 #define URN_PREFIX    "urn:uuid:"
@@ -117,7 +118,7 @@ struct uuid uuid_partition_key(struct span stream_id)
     size_t len = stream_id.len;
     if (len == 0 || len > KEPT_NAME_LEN_MAX)
         return key_compute(stream_id);
-    size_t at = XXH3_64bits(stream_id.ptr, len) % KEYS_KEPT;
+    size_t at = name_hash(0, stream_id) % KEYS_KEPT;
     if (keys_kept[at].len != len || memcmp(keys_kept[at].name, stream_id.ptr, len) != 0) {
         keys_kept[at].key = key_compute(stream_id);
         keys_kept[at].len = (uint8_t)len;

@@ -17,11 +17,8 @@
 
 #include "common/assert.h"
 #include "common/event_tags.h"
+#include "common/name_hash.h"
 #include "common/stream_name.h"
-
-/* The hash is FNV-1a, because it extends to a text that is one byte longer in a single step. */
-#define HASH_BASIS 0xcbf29ce484222325U
-#define HASH_PRIME 0x100000001b3U
 
 /* The kinds of clues of one filter, from the one that is likely to be rarest. Items without tags
  * offer their event types instead, and a pattern that lacks one sort of literal the other. */
@@ -65,16 +62,11 @@ static void mark(struct clues *clues, uint64_t hash, uint64_t i);
 static bool is_wanted(const struct clue_wish *wish, uint32_t partition,
                       const struct filter_event *event);
 
-static uint64_t hash_more(uint64_t hash, uint8_t byte)
-{
-    return (hash ^ byte) * HASH_PRIME;
-}
-
 static uint64_t hash_of(enum clue_form form, struct span text)
 {
-    uint64_t hash = hash_more(HASH_BASIS, (uint8_t)form);
+    uint64_t hash = name_hash_extend(NAME_HASH_BASIS, (uint8_t)form);
     for (size_t i = 0; i < text.len; i++)
-        hash = hash_more(hash, text.ptr[i]);
+        hash = name_hash_extend(hash, text.ptr[i]);
     return hash;
 }
 
@@ -304,7 +296,7 @@ static void look_up_beginnings(struct clues *clues, enum clue_form form, struct 
     const uint32_t *of_len = clues->of_len[form - CLUE_PREFIX];
     uint64_t hash = hash_of(form, (struct span){0});
     for (size_t len = 1, longer = clues->of_form[form]; longer > 0 && len <= text.len; len++) {
-        hash = hash_more(hash, text.ptr[len - 1]);
+        hash = name_hash_extend(hash, text.ptr[len - 1]);
         if (of_len[len] > 0)
             mark(clues, hash, i);
         longer -= of_len[len];

@@ -16,7 +16,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/xxhash_inline.h"
+#include "common/name_hash.h"
 #include "proto/deletion.h"
 
 /* The most gaps of one filter in one partition. A poll needs one; the others let readers that are
@@ -54,7 +54,7 @@ static uint64_t hash_of(const struct gaps *gaps, const struct gap_reader *reader
     uint64_t hash = gaps->by_filter.seed + reader->skips_erased;
     for (unsigned i = 0; i < 2; i++) {
         const struct span packed = packed_of(reader->filters[i]);
-        hash = XXH3_64bits_withSeed(packed.ptr, packed.len, hash);
+        hash = name_hash(hash, packed);
     }
     return hash;
 }

@@ -15,10 +15,10 @@
 #include "proto/shelf.h"
 
 #include <stdatomic.h>
-#include <xxhash.h>
 
 #include "common/assert.h"
 #include "common/limits.h"
+#include "common/name_hash.h"
 #include "common/partition_map.h"
 #include "common/stream_name.h"
 
@@ -176,7 +176,7 @@ static uint64_t slot_place(uint64_t slot)
 
 static _Atomic uint64_t *line_of(const struct shelf *shelf, struct span stream, uint64_t *ret_tag)
 {
-    uint64_t hash = XXH3_64bits(stream.ptr, stream.len);
+    uint64_t hash = name_hash(0, stream);
     *ret_tag = hash >> 48;
     return shelf->slots + ((hash & UINT32_MAX) * shelf->lines >> 32) * LINE_SLOTS;
 }

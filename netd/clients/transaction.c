@@ -2,9 +2,9 @@
 #include "netd/clients/transaction.h"
 
 #include <stdlib.h>
-#include <xxhash.h>
 
 #include "common/assert.h"
+#include "common/name_hash.h"
 
 static void free_commands(struct transaction *transaction);
 static uint64_t hash_commands(const struct transaction *transaction);
@@ -114,7 +114,7 @@ static uint64_t hash_commands(const struct transaction *transaction)
     for (const struct queued *queued = transaction->first; queued != NULL; queued = queued->next) {
         hash = hash * 31 + (uintptr_t)queued->command;
         for (uint32_t i = 1; i < queued->count; i++)
-            hash = XXH3_64bits_withSeed(queued->args[i].value.ptr, queued->args[i].value.len, hash);
+            hash = name_hash(hash, queued->args[i].value);
     }
     return hash;
 }

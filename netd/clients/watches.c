@@ -9,9 +9,9 @@
 #include "netd/clients/watches.h"
 
 #include <stdlib.h>
-#include <xxhash.h>
 
 #include "common/assert.h"
+#include "common/name_hash.h"
 
 /* An entry's further cost: its pointers in the list and the index, which both grow by doubling, and
  * malloc's header. */
@@ -91,7 +91,7 @@ void watches_miss(struct watches *watches, struct arrivals *arrivals, struct spa
         missed->len = bytes;
         take(watches, arrivals, missed->cap);
     }
-    const uint64_t hash = XXH3_64bits(name.ptr, name.len);
+    const uint64_t hash = name_hash(0, name);
     for (uint32_t probe = 0; probe < MISSED_PROBES; probe++) {
         const size_t bit = missed_bit(watches, hash, probe);
         missed->ptr[bit / 8] |= (uint8_t)(1U << bit % 8);
@@ -102,7 +102,7 @@ bool watches_lack(const struct watches *watches, const struct uuid *key, struct 
 {
     if (watches->missed.len == 0)
         return false;
-    const uint64_t hash = XXH3_64bits(name.ptr, name.len);
+    const uint64_t hash = name_hash(0, name);
     for (uint32_t probe = 0; probe < MISSED_PROBES; probe++) {
         const size_t bit = missed_bit(watches, hash, probe);
         if ((watches->missed.ptr[bit / 8] & 1U << bit % 8) == 0)
@@ -140,8 +140,8 @@ static struct entry *find(const struct watches *watches, const struct uuid *key,
 
 static uint64_t hash_of(const struct watches *watches, const struct uuid *key, struct span name)
 {
-    const uint64_t of_key = XXH3_64bits_withSeed(key, sizeof *key, watches->index.seed);
-    return XXH3_64bits_withSeed(name.ptr, name.len, of_key);
+    const uint64_t of_key = name_hash_id(watches->index.seed, key);
+    return name_hash(of_key, name);
 }
 
 /* Double hashing: the two halves of one hash give all probes. */

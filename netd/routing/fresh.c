@@ -23,8 +23,8 @@
 
 #include <stdio.h>
 #include <stdlib.h>
-#include <xxhash.h>
 
+#include "common/name_hash.h"
 #include "common/partition_map.h"
 #include "netd/routing/internal.h"
 
@@ -178,7 +178,7 @@ static struct fresh_cell *cell_of(const struct fresh *fresh,
 
 static uint64_t need_of_name(const struct fresh *fresh, const struct subject *subject)
 {
-    const uint64_t hash = XXH3_64bits(subject->name.ptr, subject->name.len);
+    const uint64_t hash = name_hash(0, subject->name);
     const struct fresh_cell *cell = cell_of(fresh, subject->partition, hash);
     return max_u64(cell->others, cell->hash == hash ? cell->own : 0);
 }
@@ -475,7 +475,7 @@ static void note_deliveries(struct route *route, struct span events)
 static void note_name(struct fresh *fresh, const struct fresh_partition *partition,
                       struct span name, uint64_t watermark)
 {
-    const uint64_t hash = XXH3_64bits(name.ptr, name.len);
+    const uint64_t hash = name_hash(0, name);
     struct fresh_cell *cell = cell_of(fresh, partition, hash);
     if (cell->hash != hash)
         *cell = (struct fresh_cell){.hash = hash, .others = max_u64(cell->others, cell->own)};

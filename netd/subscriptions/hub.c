@@ -4,8 +4,8 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/name_hash.h"
 #include "common/partition_map.h"
-#include "common/xxhash_inline.h"
 #include "netd/resp/events.h"
 #include "netd/subscriptions/tail.h"
 
@@ -285,7 +285,7 @@ static struct follower *find_follower(const struct interest *interest, uint32_t 
 
 static uint64_t listener_key(const struct hub *hub, struct span stream)
 {
-    return XXH3_64bits_withSeed(stream.ptr, stream.len, hub->partition);
+    return name_hash(hub->partition, stream);
 }
 
 static struct hub *hub_of_call(struct call *call)

@@ -12,9 +12,9 @@
 #include "netd/transactions/admission.h"
 
 #include <stdlib.h>
-#include <xxhash.h>
 
 #include "common/assert.h"
+#include "common/name_hash.h"
 
 /* The lowest limit allows one transaction that holds the key, and one that waits at its leader. */
 #define LIMIT_MIN   2U
@@ -97,7 +97,7 @@ static void let_in(struct admission *admission, struct contested *contested, uin
 static struct contested *find(struct admission *admission, const struct pass *pass, uint32_t at)
 {
     const struct uuid *key = &pass->keys[at].record.partition_key;
-    const uint64_t hash = XXH3_64bits_withSeed(key->bytes, sizeof key->bytes, admission->keys.seed);
+    const uint64_t hash = name_hash_id(admission->keys.seed, key);
     struct hash_entry *entry = hash_index_first(&admission->keys, hash);
     while (entry != NULL && !uuid_equal(&((struct contested *)entry)->key, key))
         entry = hash_index_next(entry);

@@ -1,10 +1,9 @@
 /* Versions of all streams of a bucket, for `sierradb verify`: a hash table with open addressing. */
 #include <stdlib.h>
 
-#include <xxhash.h>
-
 #include "bucketd/core/log/deletion.h"
 #include "common/assert.h"
+#include "common/name_hash.h"
 #include "supervisor/files/verify_streams.h"
 
 struct verify_streams {
@@ -40,7 +39,7 @@ uint64_t verify_streams_count(const struct verify_streams *streams)
 struct verify_stream *verify_streams_find(struct verify_streams *streams, uint32_t partition,
                                           struct span name, bool *ret_known)
 {
-    uint64_t hash = XXH3_64bits_withSeed(name.ptr, name.len, partition) | 1;
+    uint64_t hash = name_hash(partition, name) | 1;
     if (streams->count * 4 > streams->mask * 3)
         grow(streams);
     uint64_t at = hash & streams->mask;

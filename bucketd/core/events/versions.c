@@ -2,10 +2,10 @@
 #include "bucketd/core/events/events.h"
 
 #include <stdio.h>
-#include <xxhash.h>
 
 #include "bucketd/core/events/ack_floor.h"
 #include "common/json_quote.h"
+#include "common/name_hash.h"
 
 static bool give(struct events *events, uint32_t link, const struct msg_append_req *req,
                  bool checks);
@@ -197,8 +197,7 @@ static struct tx_stream *tx_stream_slot(struct append_scratch *scratch, struct s
     uint32_t mask = scratch->streams_cap - 1;
     if (mask == 0)
         return scratch->streams;
-    uint32_t at =
-        (uint32_t)XXH3_64bits_withSeed(stream.ptr, stream.len, scratch->streams_seed) & mask;
+    uint32_t at = (uint32_t)name_hash(scratch->streams_seed, stream) & mask;
     while (scratch->streams[at].stream.ptr != NULL &&
            !span_equal(scratch->streams[at].stream, stream))
         at = (at + 1) & mask;

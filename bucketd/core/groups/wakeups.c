@@ -20,8 +20,8 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/name_hash.h"
 #include "common/time_unit.h"
-#include "common/xxhash_inline.h"
 
 /* How long a netd may take to read, after it was woken or was told that there is more. */
 #define PATIENCE_NS (100 * NS_PER_MS)
@@ -93,7 +93,7 @@ static size_t link_count(const struct wakeup *wakeup)
 
 static uint64_t stream_key(const struct wakeups *wakeups, uint32_t partition, struct span stream)
 {
-    return XXH3_64bits_withSeed(stream.ptr, stream.len, wakeups->by_stream.seed + partition);
+    return name_hash(wakeups->by_stream.seed + partition, stream);
 }
 
 void wakeups_init(struct wakeups *wakeups, struct env *env, struct timers *timers,

@@ -3,8 +3,7 @@
  * event of a consumer group. Only claim_compare tells whether two claims are the same. */
 #pragma once
 
-#include <xxhash.h>
-
+#include "common/name_hash.h"
 #include "common/uuid.h"
 #include "proto/groups.h"
 
@@ -24,12 +23,12 @@ struct claim {
 static inline uint64_t claim_hash(uint64_t seed, const struct claim *claim)
 {
     if (claim->kind == CLAIM_KEY || claim->kind == CLAIM_EVENT)
-        return XXH3_64bits_withSeed(&claim->id, sizeof claim->id, seed + claim->kind);
+        return name_hash_id(seed + claim->kind, &claim->id);
     const bool is_place = claim->kind == CLAIM_PLACE;
     const uint64_t numbers[] = {claim->place.partition, is_place ? claim->place.number : 0};
-    uint64_t hash = XXH3_64bits_withSeed(numbers, sizeof numbers, seed);
-    hash = XXH3_64bits_withSeed(claim->name.ptr, claim->name.len, hash);
-    return is_place ? XXH3_64bits_withSeed(claim->group.ptr, claim->group.len, hash) : hash;
+    uint64_t hash = name_hash(seed, span_of(numbers, sizeof numbers));
+    hash = name_hash(hash, claim->name);
+    return is_place ? name_hash(hash, claim->group) : hash;
 }
 
 /* Orders claims by what they lock, whoever makes them. */

@@ -16,9 +16,9 @@
 #include "bucketd/core/holds/holds.h"
 
 #include <stdlib.h>
-#include <xxhash.h>
 
 #include "common/assert.h"
+#include "common/name_hash.h"
 #include "common/partition_map.h"
 #include "proto/messages.h"
 
@@ -55,7 +55,7 @@ static bool is_in(const struct holds *holds, enum holds_view view, const struct 
 
 static uint64_t hash_of_id(const struct holds *holds, const struct uuid *transaction_id)
 {
-    return XXH3_64bits_withSeed(transaction_id, sizeof *transaction_id, holds->by_id.seed);
+    return name_hash_id(holds->by_id.seed, transaction_id);
 }
 
 static struct span copy_to(uint8_t *to, struct span bytes)

@@ -4,7 +4,7 @@
 #include "bucketd/core/index/bloom.h"
 #include "common/crc32c.h"
 #include "common/limits.h"
-#include "common/xxhash_inline.h"
+#include "common/name_hash.h"
 
 #define KEYS_PER_BUCKET 8u
 
@@ -92,19 +92,17 @@ uint64_t index_magic(enum index_kind kind)
 
 uint64_t index_file_seed(const struct format_salt *salt)
 {
-    return XXH3_64bits_withSeed(salt->cluster_id.bytes, sizeof salt->cluster_id.bytes,
-                                salt->bucket);
+    return name_hash_id(salt->bucket, &salt->cluster_id);
 }
 
 uint64_t index_hash_event(uint64_t seed, const struct uuid *event_id)
 {
-    return XXH3_64bits_withSeed(event_id->bytes, sizeof event_id->bytes, seed);
+    return name_hash_id(seed, event_id);
 }
 
 uint64_t index_hash_stream(uint64_t seed, uint32_t partition, struct span stream)
 {
-    return XXH3_64bits_withSeed(stream.ptr, stream.len,
-                                seed + 0x9e3779b97f4a7c15u * (partition + 1ull));
+    return name_hash(seed + 0x9e3779b97f4a7c15u * (partition + 1ull), stream);
 }
 
 static bool counts_are_possible(const struct index_header *header, enum index_kind kind)

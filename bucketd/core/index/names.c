@@ -11,12 +11,12 @@
  * NAMES_MAX names gets a file without names, which rules nothing out. */
 #include <stdio.h>
 #include <stdlib.h>
-#include <xxhash.h>
 
 #include "bucketd/core/index/file.h"
 #include "bucketd/core/index/image.h"
 #include "bucketd/core/log/segment.h"
 #include "common/assert.h"
+#include "common/name_hash.h"
 
 #define CELLS (2 * NAMES_MAX)
 _Static_assert(NAMES_MAX <= INDEX_NAMES_MAX, "what index.h promises");
@@ -227,7 +227,7 @@ static enum err read_event(struct wal_reader *reader, const struct format_salt *
 /* Returns NULL if there are too many names. */
 static struct named *find_or_add(struct names *names, struct span name)
 {
-    uint64_t hash = XXH3_64bits_withSeed(name.ptr, name.len, names->hash_seed);
+    uint64_t hash = name_hash(names->hash_seed, name);
     uint32_t cell = (uint32_t)(hash % CELLS);
     for (; names->cells[cell] != 0; cell = (cell + 1) % CELLS) {
         struct named *named = &names->list[names->cells[cell] - 1];

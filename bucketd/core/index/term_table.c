@@ -6,9 +6,8 @@
  * cell. From its second position on, a term has a list, which doubles when it is full. */
 #include "bucketd/core/index/term_table.h"
 
-#include <xxhash.h>
-
 #include "bucketd/core/index/table.h"
+#include "common/name_hash.h"
 
 /* The cells are spread over this many tables. A single table would grow by megabytes at once, past
  * the bound of the segment's index, and leave holes of that size in the heap. */
@@ -58,7 +57,7 @@ static const uint32_t *positions_of(const struct term_table *table,
 /* The hash's low bits choose the shard, and its high ones the cell. */
 static uint64_t hash_of(const struct term_table *table, uint64_t term)
 {
-    return XXH3_64bits_withSeed(&term, sizeof term, table->seed);
+    return name_hash(table->seed, span_of(&term, sizeof term));
 }
 
 struct term_table *term_table_new(uint64_t hash_seed)

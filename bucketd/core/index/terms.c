@@ -8,12 +8,11 @@
  * by number, so one galloping search, index_seek_term, serves both. */
 #include "bucketd/core/index/terms.h"
 
-#include <xxhash.h>
-
 #include "bucketd/core/index/file.h"
 #include "bucketd/core/index/term_table.h"
 #include "common/assert.h"
 #include "common/event_tags.h"
+#include "common/name_hash.h"
 #include "common/stream_name.h"
 
 /* A cluster whose id begins with these bytes has terms of only 8 bits, so that tests meet
@@ -44,13 +43,13 @@ uint64_t term_of_tag(const struct term_space *space, const struct uuid *partitio
 {
     uint64_t seed = space->seed;
     if (partition_key != NULL)
-        seed = XXH3_64bits_withSeed(partition_key->bytes, sizeof partition_key->bytes, seed);
-    return XXH3_64bits_withSeed(tag.ptr, tag.len, seed) & space->mask;
+        seed = name_hash_id(seed, partition_key);
+    return name_hash(seed, tag) & space->mask;
 }
 
 uint64_t term_of_name(const struct term_space *space, struct span name)
 {
-    return XXH3_64bits_withSeed(name.ptr, name.len, space->seed + NAME_SEED_STEP) & space->mask;
+    return name_hash(space->seed + NAME_SEED_STEP, name) & space->mask;
 }
 
 struct event_terms event_terms_begin(const struct term_space *space,

@@ -8,9 +8,9 @@
 #include "bucketd/core/pager/files.h"
 
 #include <stdlib.h>
-#include <xxhash.h>
 
 #include "common/assert.h"
+#include "common/name_hash.h"
 
 /* Enough for the segments and the sorted runs of a bucket with a quarter of a billion events. */
 #define SETS_MAX 256u
@@ -33,7 +33,7 @@ struct paged_file *files_find(struct pager *pager, const char *path, bool sequen
         ASSERT(pager->files != NULL);
     }
     const size_t len = strlen(path);
-    const uint64_t hash = XXH3_64bits(path, len);
+    const uint64_t hash = name_hash(0, span_of(path, len));
     const uint64_t sets = pager->files_max / WAYS;
     struct paged_file *set = &pager->files[((hash >> 32) * sets >> 32) * WAYS], *least = set;
     for (struct paged_file *file = set; file < set + WAYS; file++) {

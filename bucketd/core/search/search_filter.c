@@ -9,11 +9,11 @@
 #include "bucketd/core/search/search_filter.h"
 
 #include <stdlib.h>
-#include <xxhash.h>
 
 #include "bucketd/core/events/commit.h"
 #include "common/assert.h"
 #include "common/json_quote.h"
+#include "common/name_hash.h"
 
 /* The answer is full at this many names. One segment's index may add as many again at once. */
 #define TALLIES_MAX INDEX_NAMES_MAX
@@ -153,7 +153,7 @@ static void take(struct search_filter *filter, const struct event_view *event, u
 /* Returns the key's tally, and adds one if there is none. */
 static struct tally *find_tally(struct search_filter *filter, struct span key)
 {
-    size_t cell = XXH3_64bits_withSeed(key.ptr, key.len, filter->hash_seed) % CELLS;
+    size_t cell = name_hash(filter->hash_seed, key) % CELLS;
     for (; filter->cells[cell] != 0; cell = (cell + 1) % CELLS) {
         struct tally *tally = (struct tally *)filter->tallies.ptr + (filter->cells[cell] - 1);
         if (span_equal(span_of(filter->keys.ptr + tally->key_at, tally->key_len), key))

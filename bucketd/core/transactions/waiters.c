@@ -24,9 +24,9 @@
 #include "bucketd/core/transactions/transactions.h"
 
 #include <stdlib.h>
-#include <xxhash.h>
 
 #include "common/assert.h"
+#include "common/name_hash.h"
 #include "common/partition_map.h"
 
 struct ticket {
@@ -335,15 +335,14 @@ static bool writer_hash(const struct transactions *transactions, const struct ms
     const uint64_t names[] = {req->origin, req->connection};
     if (req->connection == 0)
         return false;
-    *ret_hash = XXH3_64bits_withSeed(names, sizeof names, transactions->seed - 1);
+    *ret_hash = name_hash(transactions->seed - 1, span_of(names, sizeof names));
     return true;
 }
 
 static uint64_t transaction_hash(const struct transactions *transactions,
                                  const struct uuid *transaction_id)
 {
-    return XXH3_64bits_withSeed(transaction_id->bytes, sizeof transaction_id->bytes,
-                                transactions->seed - 2);
+    return name_hash_id(transactions->seed - 2, transaction_id);
 }
 
 static void join(struct transactions *transactions, uint32_t link, const struct msg_append_req *req,

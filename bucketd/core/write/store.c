@@ -10,7 +10,7 @@
  * Own writes respect the locks of prepared transactions, as appends do (store_await_turn). */
 #include "bucketd/core/write/write.h"
 
-#include <xxhash.h>
+#include "common/name_hash.h"
 
 /* `bound` is the entry's greatest size, and `later` further space to keep free. With any error but
  * ERR_AGAIN, the request has had its reply. */
@@ -124,6 +124,13 @@ enum err store_own(struct writer *writer, uint32_t partition, const struct uuid 
     return ERR_OK;
 }
 
+static bool is_waiting(const struct own_wait *wait, const struct own_write *write)
+{
+    return wait->id != 0 && wait->write.kind == write->kind &&
+           wait->write.partition == write->partition && wait->write.first == write->first &&
+           span_equal(wait->write.stream, write->stream);
+}
+
 /* Returns ERR_OK if no lock is in the way, ERR_HELD if the write must wait, and ERR_BUSY if the
  * wait queue is full. Besides asking that queue, this keeps one waiting write in own_wait, for
  * `status`. */
@@ -134,16 +141,15 @@ enum err store_await_turn(struct writer *writer, const struct own_write *write)
     if (err == ERR_OK && wait->id == 0)
         return err;
     const uint64_t now_ns = writer->events->env->ops->now_ns(writer->events->env);
-    const uint64_t id = store_own_id(write);
-    if (now_ns >= wait->until_ns || (err == ERR_OK && id == wait->id))
+    if (now_ns >= wait->until_ns || (err == ERR_OK && is_waiting(wait, write)))
         wait->id = wait->until_ns = 0;
     if (err != ERR_OK && wait->id == 0) {
-        *wait = (struct own_wait){.write = *write, .id = id, .since_ns = now_ns};
+        *wait = (struct own_wait){.write = *write, .id = store_own_id(write), .since_ns = now_ns};
         memcpy(wait->name, write->stream.ptr, write->stream.len);
         wait->write.stream.ptr = wait->name;
     }
     /* The write counts as given up unless it is tried again by then. */
-    if (id == wait->id)
+    if (is_waiting(wait, write))
         wait->until_ns =
             now_ns +
             ((write->kind == OWN_RULE ? 2 * OWN_RULE_RETRY_MS : 20 * OWN_RETRY_MS) * NS_PER_MS);
@@ -153,9 +159,7 @@ enum err store_await_turn(struct writer *writer, const struct own_write *write)
 uint64_t store_own_id(const struct own_write *write)
 {
     const uint64_t numbers[] = {write->kind, write->partition, write->first};
-    return XXH3_64bits_withSeed(write->stream.ptr, write->stream.len,
-                                XXH3_64bits(numbers, sizeof numbers)) |
-           1U;
+    return name_hash(name_hash(0, span_of(numbers, sizeof numbers)), write->stream) | 1U;
 }
 
 struct span store_pack_events(struct events *events, uint32_t count)

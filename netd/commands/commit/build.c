@@ -18,6 +18,7 @@
 #include <xxhash.h>
 
 #include "common/assert.h"
+#include "common/name_hash.h"
 #include "netd/commands/append.h"
 #include "netd/commands/commit/commit.h"
 #include "proto/request_ids.h"
@@ -282,5 +283,5 @@ static uint64_t key_hash(const struct exec *exec, size_t index)
         exec->keys.list.len > 0
             ? &BUF_ITEMS(struct rec_prepared_key, &exec->keys.list)[index].partition_key
             : &exec->request->append.partition_key;
-    return XXH3_64bits(key->bytes, sizeof key->bytes);
+    return name_hash_id(0, key);
 }
