@@ -28,7 +28,7 @@ struct blocked {
 struct doubts_told {
     uint32_t kinds; /* a bit for each */
     uint32_t mismatch_count;
-    uint64_t mismatches[32]; /* hashes of their arguments */
+    uint8_t mismatches[32][64]; /* their arguments, each behind its length */
 };
 
 /* Requests that wait for one answer of the supervisor (netd/commands/status.h). */

@@ -4,8 +4,6 @@
  * until a small table of their hashes is full. */
 #include "netd/commands/doubts.h"
 
-#include <xxhash.h>
-
 #include "common/json_quote.h"
 #include "netd/services.h"
 
@@ -91,12 +89,15 @@ static bool is_news(const struct doubts *doubts, struct doubts_told *told)
     if (doubt_is_told(told, doubts->found))
         return false;
     if (doubts->found == DOUBT_MISMATCH) {
-        const uint64_t hash = XXH3_64bits(doubts->argument, doubts->argument_len);
         for (uint32_t i = 0; i < told->mismatch_count; i++) {
-            if (told->mismatches[i] == hash)
+            if (span_equal(span_of(told->mismatches[i] + 1, told->mismatches[i][0]),
+                           span_of(doubts->argument, doubts->argument_len)))
                 return false;
         }
-        told->mismatches[told->mismatch_count++] = hash;
+        uint8_t *kept = told->mismatches[told->mismatch_count++];
+        _Static_assert(sizeof *told->mismatches > sizeof doubts->argument, "an argument fits");
+        kept[0] = doubts->argument_len;
+        memcpy(kept + 1, doubts->argument, doubts->argument_len);
         if (told->mismatch_count < sizeof told->mismatches / sizeof *told->mismatches)
             return true;
     }

@@ -23,7 +23,6 @@
 #include "supervisor/backup/lifetimes.h"
 
 #include <stdlib.h>
-#include <xxhash.h>
 
 #include "bucketd/core/groups/changes.h"
 #include "bucketd/core/log/entries.h"
@@ -75,10 +74,10 @@ struct series {
 /* A group, as far as one log has been read. */
 struct group_trace {
     struct buf label; /* the group's key and name, for a terminal; empty: there is no such group */
-    uint64_t name_hash, token, config_hash;
-    bool is_shared;       /* The group is in all buckets. */
-    struct buf next;      /* uint64_t for each partition: the next event to look at */
-    struct buf consumers; /* uint64_t for each consumer: the hash of its name */
+    uint64_t name, token, config; /* `name` and `config` are numbers by number_of. */
+    bool is_shared;               /* The group is in all buckets. */
+    struct buf next;              /* uint64_t for each partition: the next event to look at */
+    struct buf consumers;         /* uint64_t for each consumer: the number_of its name */
 };
 
 /* The changes that have just been read, if they may be the beginning of a command. */
@@ -128,6 +127,12 @@ static uint64_t *number_at(struct buf *numbers, size_t i)
     if (BUF_COUNT(uint64_t, numbers) <= i)
         buf_append_zeros(numbers, ((i + 1) * sizeof(uint64_t)) - numbers->len);
     return &BUF_ITEMS(uint64_t, numbers)[i];
+}
+
+/* Returns a number that stands for these bytes in all logs, and is never 0. */
+static uint64_t number_of(const struct reading *reading, struct span bytes)
+{
+    return name_set_add(&reading->lifetimes->names, bytes);
 }
 
 void lifetimes_read(struct lifetimes *lifetimes, const struct lifetimes_log *log,
@@ -202,6 +207,7 @@ void lifetimes_release(struct lifetimes *lifetimes)
         entry = next;
     }
     hash_index_release(&lifetimes->series);
+    name_set_release(&lifetimes->names);
     buf_release(&lifetimes->undated);
     buf_release(&lifetimes->texts);
     buf_release(&lifetimes->lineage);
@@ -266,20 +272,20 @@ static void read_change(struct reading *reading, const struct change *change)
     const uint32_t holder = change->holding.holder;
     const uint32_t bucket_count = reading->log->wal->bucket_count;
     const size_t part = group->is_shared ? slot_of(change->place.partition, bucket_count) : 0;
-    uint64_t hash;
+    uint64_t config;
     switch (change->kind) {
     case CHANGE_DESTROY:
         add_edge(reading, EDGE_DESTROY, group->token, false);
         group->label.len = 0;
         break;
     case CHANGE_CONFIG: /* A repeated request changes nothing, and doesn't count. */
-        hash = XXH3_64bits(change->config.ptr, change->config.len);
-        if (hash != group->config_hash && !reading->shape.is_creation)
-            add_edge(reading, EDGE_CONFIG, hash, false);
-        group->config_hash = hash;
+        config = number_of(reading, change->config);
+        if (config != group->config && !reading->shape.is_creation)
+            add_edge(reading, EDGE_CONFIG, config, false);
+        group->config = config;
         break;
     case CHANGE_NAME:
-        *number_at(&group->consumers, holder) = XXH3_64bits(change->name.ptr, change->name.len);
+        *number_at(&group->consumers, holder) = number_of(reading, change->name);
         reading->shape.named_holder = holder;
         break;
     case CHANGE_FORGET:
@@ -333,10 +339,11 @@ static void begin_group(struct reading *reading, const struct change *creation)
     escaped_print(&group->label, creation->key);
     buf_printf(&group->label, " ");
     escaped_print(&group->label, creation->name);
-    group->name_hash = XXH3_64bits_withSeed(creation->name.ptr, creation->name.len,
-                                            XXH3_64bits(creation->key.ptr, creation->key.len));
+    const uint64_t names[] = {number_of(reading, creation->key),
+                              number_of(reading, creation->name)};
+    group->name = number_of(reading, span_of(names, sizeof names));
     group->token = creation->holding.token;
-    group->config_hash = 0;
+    group->config = 0;
     group->is_shared = key.kind == KEY_OF_GROUPS;
     reading->shape.is_creation = true;
     add_edge(reading, EDGE_CREATE, group->token, false);
@@ -378,9 +385,10 @@ static void add_edge(struct reading *reading, enum edge_kind kind, uint64_t deta
     struct lifetimes *lifetimes = reading->lifetimes;
     const struct group_trace *group = &reading->groups[reading->shape.group];
     const struct entry_head *head = reading->entry->head;
-    const uint64_t id[] = {group->name_hash, kind, detail};
+    const uint64_t id[] = {group->name, kind, detail};
     struct series *series =
-        group->is_shared ? count_edge(lifetimes, kind, XXH3_64bits(id, sizeof id)) : NULL;
+        group->is_shared ? count_edge(lifetimes, kind, number_of(reading, span_of(id, sizeof id)))
+                         : NULL;
     if (reading->is_after_cut)
         return;
     struct lifetime_edge edge = {.bucket = reading->log->wal->bucket,

@@ -21,7 +21,7 @@
 
 #include "bucketd/core/log/log.h"
 #include "common/cli/progress.h"
-#include "common/hash_index.h"
+#include "common/name_set.h"
 
 /* An undated change of a group in one log. */
 struct lifetime_edge {
@@ -40,6 +40,7 @@ struct lifetime_edge {
 /* A zeroed struct is empty. */
 struct lifetimes {
     struct hash_index series; /* struct series */
+    struct name_set names;    /* all that tells one series from another */
     uint32_t logs;
     struct buf undated; /* struct lifetime_edge, log by log */
     struct buf texts;

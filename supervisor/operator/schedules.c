@@ -10,10 +10,7 @@
 #include "supervisor/operator/schedules.h"
 
 #include <jansson.h>
-#include <stdlib.h>
-#include <xxhash.h>
 
-#include "common/assert.h"
 #include "common/cli/time_text.h"
 #include "common/json_quote.h"
 #include "common/stream_name.h"
@@ -22,9 +19,7 @@
 
 #define SCHEDULED_NAME "$scheduled"
 
-static void set_member(struct hash_index *set, struct span stream, bool is_member);
-static void release_set(struct hash_index *set);
-static uint64_t hash_stream(struct span stream);
+static void set_member(struct name_set *set, struct span stream, bool is_member);
 
 void schedules_print_json(uint64_t due_ms, struct span due_name, struct buf *out)
 {
@@ -89,43 +84,24 @@ void schedules_warn(const struct schedules *schedules, struct buf *out)
 
 void schedules_release(struct schedules *schedules)
 {
-    release_set(&schedules->waiting);
-    release_set(&schedules->configured);
+    name_set_release(&schedules->waiting);
+    name_set_release(&schedules->configured);
 }
 
-static void set_member(struct hash_index *set, struct span stream, bool is_member)
+/* A member is the stream's key and name, so that all spellings of a stream count once. */
+static void set_member(struct name_set *set, struct span stream, bool is_member)
 {
     if (!is_member && set->count == 0)
         return;
-    const uint64_t hash = hash_stream(stream);
-    struct hash_entry *entry = hash_index_first(set, hash);
-    if (is_member && entry == NULL) {
-        entry = calloc(1, sizeof *entry);
-        ASSERT(entry != NULL);
-        hash_index_add(set, entry, hash);
-    } else if (!is_member && entry != NULL) {
-        hash_index_remove(set, entry);
-        free(entry);
-    }
-}
-
-static void release_set(struct hash_index *set)
-{
-    for (size_t i = 0; i < set->cell_count; i++) {
-        for (struct hash_entry *entry = set->cells[i], *next; entry != NULL; entry = next) {
-            next = entry->next;
-            free(entry);
-        }
-    }
-    free((void *)set->cells);
-    *set = (struct hash_index){0};
-}
-
-/* Only the hash is kept: the result is a count in a warning, and names may be long. */
-static uint64_t hash_stream(struct span stream)
-{
     struct uuid key;
     struct span name;
+    struct buf member = {0};
     stream_name_parse(stream, &key, &name);
-    return XXH64(name.ptr, name.len, XXH64(key.bytes, sizeof key.bytes, 0));
+    buf_append(&member, &key, sizeof key);
+    buf_append_span(&member, name);
+    if (is_member)
+        (void)name_set_add(set, buf_span(&member));
+    else
+        name_set_remove(set, buf_span(&member));
+    buf_release(&member);
 }

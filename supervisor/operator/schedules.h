@@ -5,7 +5,7 @@
 #pragma once
 
 #include "common/buf.h"
-#include "common/hash_index.h"
+#include "common/name_set.h"
 
 /* Both append the fields `due` and `due_name`, or nothing if due_ms is 0 or UINT64_MAX. */
 void schedules_print_json(uint64_t due_ms, struct span due_name, struct buf *out);
@@ -13,8 +13,8 @@ void schedules_print_text(uint64_t due_ms, struct span due_name, struct buf *out
 
 /* A zeroed struct is empty. */
 struct schedules {
-    struct hash_index waiting;    /* the streams whose last line so far is a schedule */
-    struct hash_index configured; /* the streams with a retention policy, by the lines so far */
+    struct name_set waiting;    /* the streams whose last line so far is a schedule */
+    struct name_set configured; /* the streams with a retention policy, by the lines so far */
 };
 
 /* Takes each imported line in turn. `name` is its event type, and is_due says that it has `due` or

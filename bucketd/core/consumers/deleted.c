@@ -238,7 +238,7 @@ static bool is_taken(struct consumers *consumers, const struct chain *chain,
     if (rec_next_stored_event(&list, &record) != ERR_OK)
         return reply->next > event->number;
     if (event->holding.holder != HOLDER_PARKED &&
-        (chain->sweep == NULL || !tags_have(&chain->sweep->streams, tag_of_stream(record.stream))))
+        (chain->sweep == NULL || !name_set_has(&chain->sweep->streams, record.stream)))
         return false;
     const struct uuid key = stream_name_key(&record.partition_key, record.stream);
     struct stream_ends ends;

@@ -162,12 +162,12 @@ struct chain *chains_take_suspect(struct groups *groups)
 void chain_ask_sweep(struct groups *groups, struct chain *chain, struct span stream, bool erases)
 {
     if (chain->sweep == NULL) {
-        const struct tags none = {.seed = groups->chains_by_tag.seed};
+        const struct name_set none = {.index.seed = groups->chains_by_tag.seed};
         chain->sweep = malloc(sizeof *chain->sweep);
         ASSERT(chain->sweep != NULL);
         *chain->sweep = (struct sweep){.streams = none, .later = none, .at = NO_PENDING};
     }
-    tags_add(&chain->sweep->later, tag_of_stream(stream));
+    (void)name_set_add(&chain->sweep->later, stream);
     chain->sweep->later_erases |= erases;
     chain_suspect(groups, chain);
 }
@@ -185,7 +185,7 @@ const struct pending *chain_sweep_event(struct chain *chain)
         sweep_free(chain);
         return NULL;
     }
-    tags_clear(&sweep->streams);
+    name_set_release(&sweep->streams);
     *sweep = (struct sweep){.streams = sweep->later,
                             .later = sweep->streams,
                             .erases = sweep->later_erases,
@@ -203,8 +203,8 @@ static void sweep_free(struct chain *chain)
 {
     if (chain->sweep == NULL)
         return;
-    buf_release(&chain->sweep->streams.cells);
-    buf_release(&chain->sweep->later.cells);
+    name_set_release(&chain->sweep->streams);
+    name_set_release(&chain->sweep->later);
     free(chain->sweep);
     chain->sweep = NULL;
 }

@@ -9,11 +9,12 @@
 
 #include "bucketd/core/groups/tags.h"
 #include "bucketd/core/groups/types.h"
+#include "common/name_set.h"
 
 /* A walk through a chain that looks for events of deleted streams (consumers/deleted.c). */
 struct sweep {
-    /* tag_of_stream of this walk's streams, and of the next walk's */
-    struct tags streams, later;
+    /* the names of this walk's streams, and of the next walk's */
+    struct name_set streams, later;
     bool erases, later_erases; /* whether a deletion of this walk, or of the next, is an erasure */
     uint64_t at;               /* the number of the walk's next event, or NO_PENDING at its end */
 };

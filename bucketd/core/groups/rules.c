@@ -196,6 +196,7 @@ enum err rules_commit(struct decision *decision, struct span places,
     const struct group *group = decision->group;
     if (group->config.by_stream)
         return commit_by_stream(decision, places, partition_key);
+    const uint32_t partition = uuid_hash(partition_key) % decision->groups->partition_count;
     uint32_t tag = group_is_ordered(group) ? tag_of(partition_key) : 0;
     bool foreign = tag == 0 && !uuid_equal(&group->key.partition_key, partition_key);
     uint64_t before = NO_PENDING;
@@ -204,7 +205,8 @@ enum err rules_commit(struct decision *decision, struct span places,
         const struct pending *event = group_find_pending(group, place);
         if (event == NULL || !pending_is_known(event))
             return ERR_CHANGED;
-        foreign |= event->tag != tag;
+        /* Keys may share a tag, and a split can't divide an entry that spans partitions. */
+        foreign |= event->tag != tag || place.partition != partition;
         /* The places must be a prefix of the chain, without a gap. */
         if (!foreign && event->earlier != before && tag != 0)
             return ERR_CHANGED;

@@ -19,8 +19,6 @@
  * repeats the selection after a wait for the disk. */
 #include "bucketd/core/write/write.h"
 
-#include <xxhash.h>
-
 #include "bucketd/core/events/ack_floor.h"
 #include "bucketd/core/log/event.h"
 
@@ -32,11 +30,15 @@
 
 enum state { STATE_EVENT, STATE_SCHEDULE, STATE_ERASED };
 
+#define CONTENT_PARTS 4U
+
 /* A summary of an event, which is kept while its neighbour is read. */
 struct sight {
     enum state state;
     uint64_t time_ms; /* the event's timestamp, or for a schedule when it is due */
-    uint64_t content; /* a hash, which is the same for a schedule and its copy */
+    /* The content is the same for a schedule and its copy. It is valid until the next read, unless
+     * keep_content has copied it. */
+    struct span content[CONTENT_PARTS];
     /* Like every copy, the event is alone in its transaction, and has a time-based id (UUIDv7). */
     bool may_be_copy;
 };
@@ -48,9 +50,11 @@ struct selection {
     struct decision *decision; /* The decision's group is the one that acknowledges, or NULL. */
     struct ack_floor floor;
     uint32_t reads;
+    struct buf kept; /* the content of the named event that is being looked at */
 };
 
 static void select_below(struct append_scratch *scratch, uint64_t below, struct deletion *deletion);
+static enum err select_versions(struct selection *selection);
 static const struct group *find_group(const struct selection *selection);
 static enum err select_version(struct selection *selection, uint64_t version,
                                enum deletion_outcome *ret_outcome);
@@ -60,7 +64,17 @@ static enum err list_schedules(struct selection *selection, uint64_t version,
                                const struct sight *own);
 static enum err look(struct selection *selection, uint64_t version, struct sight *ret_sight);
 static enum err look_beside(struct selection *selection, uint64_t version, struct sight *ret_sight);
+static void keep_content(struct selection *selection, struct sight *sight);
 static enum err pass_erased(struct selection *selection);
+
+static bool has_same_content(const struct sight *one, const struct sight *other)
+{
+    for (size_t i = 0; i < CONTENT_PARTS; i++) {
+        if (!span_equal(one->content[i], other->content[i]))
+            return false;
+    }
+    return true;
+}
 
 /* Returns true if `next` is the copy of `schedule`. An erased event has no content to compare, and
  * counts as the copy if its header fits. That may erase a schedule that was replaced when it was
@@ -69,7 +83,7 @@ static bool is_copy(const struct sight *schedule, const struct sight *next)
 {
     return schedule->state == STATE_SCHEDULE && next->state != STATE_SCHEDULE &&
            next->time_ms >= schedule->time_ms &&
-           (next->state == STATE_ERASED ? next->may_be_copy : next->content == schedule->content);
+           (next->state == STATE_ERASED ? next->may_be_copy : has_same_content(schedule, next));
 }
 
 /* Returns the first version that may still be added to the list. */
@@ -101,17 +115,29 @@ enum err erase_ids_select(struct writer *writer, uint32_t partition,
         deletion,
         &writer->consumers->decision,
         {.partition = partition, .key = &ask->partition_key, .stream = ask->stream},
-        0};
+        0,
+        {0}};
     if ((ask->flags & (DELETION_ACKED | DELETION_ACKNOWLEDGES)) != 0 &&
         ack_floor_begin(events, &selection.floor) != ERR_OK)
         return ERR_READ;
     selection.decision->group =
         (ask->flags & DELETION_ACKNOWLEDGES) != 0 ? find_group(&selection) : NULL;
+    const enum err err = select_versions(&selection);
+    buf_release(&selection.kept);
+    return err;
+}
+
+static enum err select_versions(struct selection *selection)
+{
+    struct events *events = selection->events;
+    struct append_scratch *scratch = &events->append;
+    const struct rec_deletion_ask *ask = selection->ask;
+    struct deletion *deletion = selection->deletion;
     scratch->versions.len = scratch->outcomes.len = 0;
     for (size_t i = 0; i < deletion_version_count(ask->versions); i++) {
         enum deletion_outcome outcome = OUTCOME_NO_EVENT;
         const enum err err =
-            select_version(&selection, deletion_version(ask->versions, i), &outcome);
+            select_version(selection, deletion_version(ask->versions, i), &outcome);
         /* The loop goes on after a miss, so that the other events come in the same round trip. */
         if (append_must_wait(events, err) && !pager_is_full(events->scans.pager))
             continue;
@@ -124,7 +150,7 @@ enum err erase_ids_select(struct writer *writer, uint32_t partition,
     deletion->versions = buf_span(&scratch->versions);
     if (scratch->waits)
         return ERR_AGAIN;
-    return (ask->flags & DELETION_DEQUEUES) != 0 && deletion->count > 0 ? pass_erased(&selection)
+    return (ask->flags & DELETION_DEQUEUES) != 0 && deletion->count > 0 ? pass_erased(selection)
                                                                         : ERR_OK;
 }
 
@@ -181,8 +207,10 @@ static enum err select_version(struct selection *selection, uint64_t version,
     struct sight own;
     bool has_copy = false;
     err = (is_trimmed ? look_beside : look)(selection, version, &own);
-    if (err == ERR_OK)
+    if (err == ERR_OK) {
+        keep_content(selection, &own);
         err = find_copy(selection, version, &own, &has_copy);
+    }
     if (err == ERR_OK && has_copy && (selection->ask->flags & DELETION_ACKED) != 0)
         err = ack_floor_keeps_event(events, &selection->floor, version + 1, deletion->next, group,
                                     &stays);
@@ -265,8 +293,7 @@ static enum err look(struct selection *selection, uint64_t version, struct sight
         extensions_schedule(event.extensions, &schedule) ? STATE_SCHEDULE : STATE_EVENT;
     ret_sight->time_ms = schedule.due_ms;
     const struct span parts[] = {schedule.name, event.metadata, event.payload, event.tags};
-    for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
-        ret_sight->content = XXH3_64bits_withSeed(parts[i].ptr, parts[i].len, ret_sight->content);
+    memcpy(ret_sight->content, parts, sizeof parts);
     return ERR_OK;
 }
 
@@ -279,6 +306,19 @@ static enum err look_beside(struct selection *selection, uint64_t version, struc
         return err;
     *ret_sight = (struct sight){.state = STATE_EVENT};
     return ERR_OK;
+}
+
+static void keep_content(struct selection *selection, struct sight *sight)
+{
+    size_t len = 0;
+    for (size_t i = 0; i < CONTENT_PARTS; i++)
+        len += sight->content[i].len;
+    selection->kept.len = 0;
+    buf_reserve(&selection->kept, len);
+    for (struct span *part = sight->content; part < sight->content + CONTENT_PARTS; part++) {
+        if (part->len > 0)
+            part->ptr = memcpy(buf_extend(&selection->kept, part->len), part->ptr, part->len);
+    }
 }
 
 /* Moves the stream's beginning past its leading erased events, and the schedules among them. One
