@@ -133,6 +133,7 @@ unit_tests = [
   ['group', ['bucketd/group_test.c', 'bucketd/group_world.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['group_rules', 'bucketd/group_rules_test.c', [bucket_core_lib, proto_lib, common_lib]],
+  ['collisions', ['bucketd/collisions_test.c', '../collisions/name_hash.c'], [bucket_core_lib, proto_lib, common_lib]],
   ['grow', ['bucketd/grow_test.c', 'bucketd/group_world.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['pair', ['bucketd/pair_test.c', 'bucketd/group_world.c', 'bucketd/mem_disk.c'],

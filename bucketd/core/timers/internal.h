@@ -14,12 +14,14 @@ struct timer_slot {
     uint64_t is_retention;
 };
 
+/* A partition in XXH3's seed can cancel the difference between two short names, in all 128 bits. So
+ * the slot has the partition in its high half, too. Snapshots store the hash without that. */
 static inline struct timer_slot timer_slot_of(const struct timer_table *table, uint32_t partition,
                                               struct span stream, bool is_retention)
 {
     const XXH128_hash_t hash =
         XXH3_128bits_withSeed(stream.ptr, stream.len, table->seed + partition);
-    return (struct timer_slot){{hash.low64, hash.high64}, is_retention};
+    return (struct timer_slot){{hash.low64, hash.high64 ^ partition}, is_retention};
 }
 
 static inline struct stream_timer *stream_timer_of(struct hash_entry *entry)

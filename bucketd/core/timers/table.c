@@ -30,7 +30,7 @@ static void apply(struct timer_table *table, const struct deferred_change *chang
 static void replace_schedule(struct timer_table *table, const struct timer_slot *slot,
                              struct span saved);
 static void add_schedule(struct timer_table *table, const struct stored_schedule *stored);
-static void save_schedule(const struct stream_timer *timer, struct buf *out);
+static struct stored_schedule stored_of(const struct stream_timer *timer);
 static void clear_set(struct timer_set *set);
 static void check_set(const struct timer_set *set);
 
@@ -222,11 +222,9 @@ static void apply(struct timer_table *table, const struct deferred_change *chang
     if (old == NULL && ends)
         return;
     if (changed->idx > table->commit_idx) {
-        struct buf before = {0};
-        if (old != NULL)
-            save_schedule(old, &before);
-        timer_set_log_undo(&table->schedules, changed->idx, &slot, buf_span(&before));
-        buf_release(&before);
+        const struct stored_schedule before = old != NULL ? stored_of(old) : *stored;
+        timer_set_log_undo(&table->schedules, changed->idx, &slot,
+                           span_of(&before, old != NULL ? sizeof before : 0));
     }
     replace_schedule(table, &slot, span_of(stored, ends ? 0 : sizeof *stored));
 }
@@ -280,8 +278,11 @@ void timer_table_save(struct timer_table *table, struct buf *out)
     store_u64(buf_extend(out, sizeof(uint64_t)), count | (evicted_from != 0 ? TIMERS_EVICTED : 0));
     if (evicted_from != 0)
         store_u64(buf_extend(out, sizeof(uint64_t)), evicted_from);
-    for (size_t i = 0; i < count; i++)
-        save_schedule(BUF_ITEMS(const struct stream_timer *, heap)[i], out);
+    for (size_t i = 0; i < count; i++) {
+        struct stored_schedule stored = stored_of(BUF_ITEMS(const struct stream_timer *, heap)[i]);
+        stored.hash[1] ^= stored.partition; /* See timer_slot_of. */
+        buf_append(out, &stored, sizeof stored);
+    }
     retentions_save(table, out);
 }
 
@@ -304,20 +305,20 @@ bool timer_table_load(struct timer_table *table, struct span bytes)
         memcpy(&stored, bytes.ptr + (i * sizeof stored), sizeof stored);
         if (stored.due_ms >= POSITION_MAX / NS_PER_MS)
             return false;
+        stored.hash[1] ^= stored.partition;
         change_schedule(table, &(struct deferred_change){.schedule = stored});
     }
     bytes = span_of(bytes.ptr + (count * sizeof stored), bytes.len - (count * sizeof stored));
     return retentions_load(table, bytes);
 }
 
-static void save_schedule(const struct stream_timer *timer, struct buf *out)
+static struct stored_schedule stored_of(const struct stream_timer *timer)
 {
     const struct schedule_timer *schedule = (const struct schedule_timer *)timer;
-    const struct stored_schedule stored = {.hash = {timer->entry.key, timer->check},
-                                           .due_ms = schedule->due_ms,
-                                           .sequence = schedule->sequence,
-                                           .partition = schedule->partition};
-    buf_append(out, &stored, sizeof stored);
+    return (struct stored_schedule){.hash = {timer->entry.key, timer->check},
+                                    .due_ms = schedule->due_ms,
+                                    .sequence = schedule->sequence,
+                                    .partition = schedule->partition};
 }
 
 static void clear_set(struct timer_set *set)
