@@ -276,7 +276,11 @@ static bool set_peers(struct config *config, const struct config_key *key, const
                       struct buf *got)
 {
     struct config_peers peers;
-    if (!config_parse_peers(value, &peers, got))
+    struct buf joined = {0};
+    config_join_peers(value, &joined);
+    const bool is_valid = config_parse_peers((char *)joined.ptr, &peers, got);
+    buf_release(&joined);
+    if (!is_valid)
         return false;
     config_release_peers(field_of(config, key));
     *(struct config_peers *)field_of(config, key) = peers;

@@ -13,6 +13,7 @@
 #include "common/assert.h"
 #include "common/config_keys.h"
 #include "common/limits.h"
+#include "common/retention.h"
 
 #define FILE_BYTES_MAX (1u << 20)
 #define KEYS_MAX       128u
@@ -400,15 +401,16 @@ static enum err read_list(struct reader *reader, const struct config_key *key, s
             return fail(reader, "%s.%s: expected %s, got %s", key->section, key->name, wanted,
                         event_kind(&reader->event));
         const char *item = (const char *)reader->event.data.scalar.value;
-        uint64_t id;
         bool valid = strlen(item) == reader->event.data.scalar.length;
         if (key->type != CONFIG_ids)
             valid = valid && *item != '\0' && strchr(item, *between) == NULL;
         else
-            valid = valid && config_parse_u64(item, &id);
+            valid = valid && *item != '\0' && strspn(item, "0123456789-") == strlen(item);
         if (!valid)
             return fail(reader, "%s.%s: expected %s, got '%s'", key->section, key->name, wanted,
                         item);
+        if (text->len > 0 && strcmp(key->name, "streams") == 0)
+            retention_escape_end(text);
         buf_printf(text, "%s%s", text->len > 0 ? between : "", item);
     }
     return err;

@@ -72,13 +72,16 @@ struct config_refusal config_check_archive(const struct config *config);
 
 /* --- values (config_value.c): false where the text is none --- */
 bool config_parse_u64(const char *text, uint64_t *ret_value);
-/* Digits and a suffix: k, M, G, T, each with or without B or iB, all powers of 1024. */
+/* A number and a suffix: k, M, G, T, each with or without i, B or iB, all powers of 1024. */
 bool config_parse_bytes(const char *text, uint64_t *ret_value);
 /* "all" (no list), or "0,2,4-7": different numbers up to max. The caller frees the list. */
 bool config_parse_ids(uint64_t max, const char *text, uint32_t **ret_ids, unsigned *ret_count);
 /* "HOST:PORT,HOST:PORT", each once; empty: none. *ret_peers is released by config_release_peers.
  * Where false, *why says what is wrong ("entry 1, 'a': no port"). */
 bool config_parse_peers(const char *text, struct config_peers *ret_peers, struct buf *why);
+/* Rewrites a list as people write it, with blanks, line ends or a last comma, for
+ * config_parse_peers. Ends *out with a NUL. */
+void config_join_peers(const char *text, struct buf *out);
 void config_release_peers(struct config_peers *peers);
 /* Its text is space-separated words. A file may have them as a list, or on several lines. */
 bool config_takes_words(const struct config_key *key);

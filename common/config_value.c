@@ -7,6 +7,8 @@
 #include "common/config_keys.h"
 #include "common/limits.h"
 
+#define BLANKS " \t\r\n"
+
 bool config_parse_u64(const char *text, uint64_t *ret_value)
 {
     uint64_t value = 0;
@@ -21,33 +23,55 @@ bool config_parse_u64(const char *text, uint64_t *ret_value)
     return true;
 }
 
-bool config_parse_bytes(const char *text, uint64_t *ret_value)
+/* Takes the digits at the start of *text. Returns false if there are none, or too many. */
+static bool take_number(const char **text, uint64_t *ret_value)
 {
-    size_t digits = strspn(text, "0123456789");
-    char number[24];
+    const size_t digits = strspn(*text, "0123456789");
+    char number[24] = {0};
     if (digits >= sizeof number)
         return false;
-    memcpy(number, text, digits);
-    number[digits] = '\0';
-    uint64_t value;
-    if (!config_parse_u64(number, &value))
-        return false;
-    const char *suffix = text + digits + (text[digits] == ' ' && text[digits + 1] > ' ');
+    memcpy(number, *text, digits);
+    *text += digits;
+    return config_parse_u64(number, ret_value);
+}
+
+/* A fraction has one or two digits, because a point before three may separate thousands. */
+bool config_parse_bytes(const char *text, uint64_t *ret_value)
+{
     static const char units[] = "kmgt";
+    uint64_t value, hundredths = 0;
+    if (!take_number(&text, &value))
+        return false;
+    const bool has_fraction = *text == '.';
+    if (has_fraction) {
+        const char *digits = ++text;
+        if (!take_number(&text, &hundredths) || text - digits > 2)
+            return false;
+        hundredths *= text - digits == 1 ? 10 : 1;
+    }
+    const char *suffix = text + (text[0] == ' ' && text[1] > ' ');
     const char *unit = *suffix != '\0' ? strchr(units, tolower((unsigned char)*suffix)) : NULL;
     unsigned shift = 0;
     if (unit != NULL) {
         shift = 10 * (unsigned)(unit - units + 1);
-        suffix++;
-        if ((*suffix == 'i' || *suffix == 'I') && (suffix[1] == 'B' || suffix[1] == 'b'))
-            suffix++;
+        suffix += suffix[1] == 'i' || suffix[1] == 'I' ? 2 : 1;
     }
     if (*suffix == 'B' || *suffix == 'b')
         suffix++;
-    if (*suffix != '\0' || __builtin_mul_overflow(value, 1ull << shift, &value))
+    if (*suffix != '\0' || (has_fraction && unit == NULL) ||
+        __builtin_mul_overflow(value, 1ull << shift, &value))
         return false;
-    *ret_value = value;
+    *ret_value = value + (hundredths << shift) / 100;
     return true;
+}
+
+/* Skips what stands between two entries of a list: blanks, around at most one comma or
+ * semicolon. */
+static const char *skip_separator(const char *text)
+{
+    text += strspn(text, BLANKS);
+    text += *text == ',' || *text == ';';
+    return text + strspn(text, BLANKS);
 }
 
 bool config_parse_ids(uint64_t max, const char *text, uint32_t **ret_ids, unsigned *ret_count)
@@ -61,33 +85,24 @@ bool config_parse_ids(uint64_t max, const char *text, uint32_t **ret_ids, unsign
     bool *seen = calloc((size_t)max + 1, sizeof *seen);
     ASSERT(ids != NULL && seen != NULL);
     unsigned count = 0;
+    text += strspn(text, BLANKS);
     bool valid = *text != '\0';
     while (valid && *text != '\0') {
         uint64_t range[2] = {0, 0};
-        unsigned parts = 0;
-        do {
-            size_t digits = strspn(text, "0123456789");
-            char number[16] = {0};
-            valid = digits < sizeof number;
-            if (valid) {
-                memcpy(number, text, digits);
-                valid = config_parse_u64(number, &range[parts]) && range[parts] <= max;
-            }
-            text += digits;
-            parts++;
-        } while (valid && parts < 2 && *text == '-' && text++ != NULL);
-        if (parts == 1)
-            range[1] = range[0];
+        valid = take_number(&text, &range[0]);
+        range[1] = range[0];
+        if (valid && *text == '-') {
+            text++;
+            valid = take_number(&text, &range[1]);
+        }
+        valid = valid && range[0] <= range[1] && range[1] <= max;
         for (uint64_t id = range[0]; valid && id <= range[1]; id++) {
             valid = !seen[id];
             seen[id] = true;
             if (valid)
                 ids[count++] = (uint32_t)id;
         }
-        valid =
-            valid && range[0] <= range[1] && (*text == '\0' || (*text == ',' && text[1] != '\0'));
-        if (*text == ',')
-            text++;
+        text = skip_separator(text);
     }
     free(seen);
     if (!valid) {
@@ -203,6 +218,20 @@ void config_release_peers(struct config_peers *peers)
         free(peers->list[i].host);
     free(peers->list);
     *peers = (struct config_peers){0};
+}
+
+void config_join_peers(const char *text, struct buf *out)
+{
+    /* Blanks alone stay an error: they are what a template leaves of missing entries. */
+    const size_t indent = strspn(text, BLANKS);
+    for (text += text[indent] != '\0' ? indent : 0; *text != '\0';) {
+        const size_t len = strcspn(text, BLANKS ",;");
+        buf_append(out, text, len);
+        text = skip_separator(text + len);
+        if (*text != '\0' || len == 0)
+            buf_append(out, ",", 1);
+    }
+    buf_append_zeros(out, 1);
 }
 
 bool config_takes_words(const struct config_key *key)

@@ -1,7 +1,11 @@
 /* Parses and applies the settings deletion.rules and deletion.streams, which are words with blanks
  * between them. A rule is PATTERN=DAYSd or PATTERN=EVENTS, and the first one whose glob pattern
  * matches a stream applies. deletion.streams lists the patterns of the streams in which clients may
- * delete. */
+ * delete.
+ *
+ * A comma or semicolon is a *separator* only at the end of a word, and not after a backslash.
+ * Inside a word it stays a part of the pattern: split there, `geo-*,*` would let clients delete
+ * every stream. So does one at the end of deletion.streams, which separates nothing. */
 #include "common/retention.h"
 
 #include "common/glob.h"
@@ -9,14 +13,19 @@
 /* A number has at most this many digits, so that its days fit into 64 bits of milliseconds. */
 #define DIGITS_MAX 11U
 
+static bool next_item(struct span *text, struct span *ret_item);
 static bool next_word(struct span *text, struct span *ret_word);
+static bool ends_with_separator(struct span word);
 static bool parse_rule(struct span word, struct retention_rule *ret_rule);
 
 const char *retention_parse(struct span text, struct retention_rules *ret_rules,
                             struct span *ret_word)
 {
     ret_rules->count = 0;
-    while (next_word(&text, ret_word)) {
+    while (next_item(&text, ret_word)) {
+        ret_word->len -= ends_with_separator(*ret_word); /* No rule can end with one. */
+        if (ret_word->len == 0)
+            continue;
         if (ret_rules->count == RETENTION_RULES_MAX)
             return "64 rules at most";
         if (parse_rule(*ret_word, &ret_rules->list[ret_rules->count++]))
@@ -41,7 +50,11 @@ const struct retention_rule *retention_find(const struct retention_rules *rules,
 struct span retention_find_joined(struct span text)
 {
     struct span word;
-    while (next_word(&text, &word)) {
+    struct retention_rule rule;
+    while (next_item(&text, &word)) {
+        if (ends_with_separator(word) &&
+            (word.len == 1 || parse_rule(span_of(word.ptr, word.len - 1), &rule)))
+            word.len--;
         if (memchr(word.ptr, ',', word.len) != NULL || memchr(word.ptr, ';', word.len) != NULL)
             return word;
     }
@@ -51,8 +64,34 @@ struct span retention_find_joined(struct span text)
 bool retention_allows(struct span patterns, struct span stream)
 {
     struct span pattern;
-    while (next_word(&patterns, &pattern)) {
+    /* A word also matches with its separator, so no stream loses a permission that it had. */
+    for (struct span rest = patterns; next_word(&rest, &pattern);) {
+        if (ends_with_separator(pattern) && glob_match(pattern, stream))
+            return true;
+    }
+    while (next_item(&patterns, &pattern)) {
         if (glob_match(pattern, stream))
+            return true;
+    }
+    return false;
+}
+
+void retention_escape_end(struct buf *patterns)
+{
+    if (!ends_with_separator(buf_span(patterns)))
+        return;
+    const uint8_t last = patterns->ptr[--patterns->len];
+    buf_printf(patterns, "\\%c", last);
+}
+
+/* Takes the next word, without its separator if another word follows. */
+static bool next_item(struct span *text, struct span *ret_item)
+{
+    while (next_word(text, ret_item)) {
+        struct span rest = *text;
+        struct span next;
+        ret_item->len -= ends_with_separator(*ret_item) && next_word(&rest, &next);
+        if (ret_item->len > 0)
             return true;
     }
     return false;
@@ -71,6 +110,12 @@ static bool next_word(struct span *text, struct span *ret_word)
     *ret_word = span_of(text->ptr + begin, end - begin);
     *text = span_of(text->ptr + end, text->len - end);
     return true;
+}
+
+static bool ends_with_separator(struct span word)
+{
+    const uint8_t last = word.ptr[word.len - 1];
+    return (last == ',' || last == ';') && (word.len == 1 || word.ptr[word.len - 2] != '\\');
 }
 
 static bool parse_rule(struct span word, struct retention_rule *ret_rule)

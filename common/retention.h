@@ -1,9 +1,9 @@
-/* Parses and applies two settings, both lists with spaces between their items. deletion.rules has
- * the retention policies, and deletion.streams the glob patterns of the streams in which clients
- * may delete. Pure. */
+/* Parses and applies two settings, both lists with spaces between their items, or with a comma and
+ * a space. deletion.rules has the retention policies, and deletion.streams the glob patterns of the
+ * streams in which clients may delete. Pure. */
 #pragma once
 
-#include "common/bytes.h"
+#include "common/buf.h"
 
 #define RETENTION_RULES_MAX 64U
 #define RETENTION_DAY_MS    (24ULL * 3600 * 1000)
@@ -33,3 +33,6 @@ const struct retention_rule *retention_find(const struct retention_rules *rules,
 struct span retention_find_joined(struct span text);
 /* Whether one of the patterns of deletion.streams matches. */
 bool retention_allows(struct span patterns, struct span stream);
+/* Keeps a comma or semicolon at the end of these patterns from becoming a separator when another
+ * pattern is appended. `patterns` must not be empty. */
+void retention_escape_end(struct buf *patterns);
