@@ -6,7 +6,7 @@ archive_core_lib = static_library('archive_core',
   include_directories: root, link_with: [proto_lib, common_lib])
 # Formats and files, without a network.
 archive_formats_lib = static_library('archive_formats',
-  'object/key.c', 'object/members.c', 'object/object.c',
+  'object/key.c', 'object/key_file.c', 'object/members.c', 'object/object.c',
   'storage/access.c', 'storage/credentials.c', 'storage/reply.c',
   'storage/directory.c', 'storage/failure.c', 'storage/retry.c', 'storage/sign.c',
   include_directories: root, dependencies: [crypto, expat, jansson, lz4, threads],

@@ -1,10 +1,12 @@
 /* Configuration keys: their table, what values they take, defaults. */
 #include "common/config.h"
 
+#include <stdarg.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "common/address.h"
 #include "common/assert.h"
@@ -82,6 +84,7 @@ void config_enter_folder(struct config *config, const char *name)
 
 void config_release(struct config *config)
 {
+    buf_release(&config->secrets.notes);
     for (size_t i = 0; i < KEY_COUNT && config->memory != NULL; i++) {
         void *field = field_of(config, &config_keys[i]);
         switch (config_keys[i].type) {
@@ -334,6 +337,48 @@ enum err config_assign(struct config *config, const struct config_key *key, cons
         *place = copy_text(where);
     }
     return ERR_OK;
+}
+
+enum err config_refuse(const struct config *config, struct buf *error, const char *section,
+                       const char *name, const char *format, ...)
+{
+    const char *where = config_where_of(config, section, name);
+    if (where != NULL)
+        buf_printf(error, "%s: ", where);
+    config_key_print(config_key_find(section, name), error);
+    char text[512];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    buf_printf(error, ": expected %s\n", text);
+    return ERR_CONFIG;
+}
+
+/* Nobody but a shell replaces ~ and $HOME, and the data would go to a directory of that name. Where
+ * there is one, it is meant. */
+enum err config_check_path(const struct config *config, struct buf *error, const char *section,
+                           const char *name, const char *path)
+{
+    static const char *const homes[] = {"~/", "$HOME/", "${HOME}/"};
+    const char *home = getenv("HOME");
+    bool quoted = strncmp(path, "\u201c", 3) == 0 || strncmp(path, "\u2018", 3) == 0;
+    if ((path[0] != '~' && strchr(path, '$') == NULL && !quoted) || access(path, F_OK) == 0)
+        return ERR_OK;
+    if (quoted)
+        return config_refuse(config, error, section, name,
+                             "a path, got typographic quotes: '%.60s'", path);
+    for (size_t i = 0; i < sizeof homes / sizeof *homes && home != NULL; i++) {
+        size_t len = strlen(homes[i]);
+        if (strncmp(path, homes[i], len) == 0)
+            return config_refuse(config, error, section, name,
+                                 "a path without ~ and variables, which only a shell knows, got "
+                                 "'%.60s': write %.60s/%.60s",
+                                 path, home, path + len);
+    }
+    return config_refuse(config, error, section, name,
+                         "a path without ~ and variables, which only a shell knows, got '%.60s'",
+                         path);
 }
 
 enum err config_mismatch(const struct config_key *key, const char *got, const char *where,

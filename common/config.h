@@ -35,6 +35,11 @@ struct config {
     /* No key: the nodes in this node's list (common/roster.h); 0: it has none. With a list,
      * node.count and replication.factor are those of the cluster's birth. */
     uint32_t listed;
+    /* No keys: what config_secrets.c has noticed. Only the process that read the files has it. */
+    struct {
+        struct buf notes;        /* lines for the operator */
+        bool was_comment_secret; /* versions up to 0.6.0 accept a comment as the cluster's secret */
+    } secrets;
 
     struct {
         bool strict_versioning;
@@ -58,7 +63,7 @@ struct config {
     } cache;
     struct {
         char *name;
-        char *secret; /* given, or read from secret_file; may be empty */
+        char *secret;     /* given, or a line of secret_file as it is written; may be empty */
         char *old_secret; /* as secret */
         char *secret_file;
         char *leader_zone;
@@ -87,10 +92,10 @@ struct config {
         struct config_peers peers; /* by node.index */
         char *default_protocol;    /* auto, 2, 3 */
         bool linearizable_reads;
-        char *password;            /* given, or read from password_file; may be empty */
+        char *password; /* given, or password_file's line as written; may be empty */
         char *password_file;
-        bool make_password; /* password.h of the supervisor does it */
-        bool protected;     /* without a password only this machine is served */
+        bool make_password;                 /* password.h of the supervisor does it */
+        bool protected;                     /* without a password only this machine is served */
         char *tls_cert_file, *tls_key_file; /* both or none */
         bool tls_only;                      /* with a certificate */
         char *users_file;

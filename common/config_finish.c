@@ -1,11 +1,7 @@
-/* Configuration, once all of it was read: values that follow from others, secrets from their files,
- * and what values may stand together. */
-#include <errno.h>
-#include <fcntl.h>
-#include <stdarg.h>
+/* Configuration, once all of it was read: values that follow from others, and what values may
+ * stand together. */
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/address.h"
@@ -16,30 +12,15 @@
 #include "common/retention.h"
 #include "common/roster.h"
 
-/* A shorter one could be guessed from a single recorded frame. */
-#define SECRET_LEN_MIN        16u
-#define SECRET_FILE_BYTES_MAX 4096u
-
 static void resolve_node_count(struct config *config);
 static enum err resolve_certificate(struct config *config, struct buf *error);
-static enum err config_refuse(const struct config *config, struct buf *error, const char *section,
-                              const char *name, const char *format, ...)
-    __attribute__((format(printf, 5, 6)));
-static enum err check_path(const struct config *config, struct buf *error, const char *section,
-                           const char *name, const char *path);
 static void make_absolute(char **path);
-static enum err read_secret(struct config *config, const char *section, const char *name,
-                            const char *path, char **secret, char **old, struct buf *error);
-static enum err read_secret_file(int fd, const struct config *config, const char *section,
-                                 const char *name, const char *path, char **secret, char **old,
-                                 struct buf *error);
 static enum err check_relations(struct config *config, struct buf *error);
 static enum err check_topology(const struct config *config, struct buf *error);
 static enum err check_birth(const struct config *config, struct buf *error);
 static enum err check_cluster(const struct config *config, struct buf *error);
 static enum err check_zone(const struct config *config, const char *section, const char *name,
                            const char *zone, struct buf *error);
-static enum err check_secrets(const struct config *config, struct buf *error);
 static enum err check_sentinel(const struct config *config, struct buf *error);
 static enum err check_times(const struct config *config, struct buf *error);
 static enum err check_rules(const struct config *config, struct buf *error);
@@ -67,9 +48,9 @@ enum err config_finish(struct config *config, struct buf *error)
         config->replication.factor = (uint32_t)min_u64(3, config->node.count);
     if (config->dir[0] == '\0')
         return config_refuse(config, error, "", "dir", "a path, got nothing");
-    err = check_path(config, error, "", "dir", config->dir);
+    err = config_check_path(config, error, "", "dir", config->dir);
     if (err == ERR_OK && strncmp(config->run_dir, config->dir, strlen(config->dir)) != 0)
-        err = check_path(config, error, "", "run_dir", config->run_dir);
+        err = config_check_path(config, error, "", "run_dir", config->run_dir);
     if (err != ERR_OK)
         return err;
     make_absolute(&config->dir);
@@ -83,7 +64,7 @@ enum err config_finish(struct config *config, struct buf *error)
     make_absolute(&config->run_dir);
     err = resolve_certificate(config, error);
     if (err == ERR_OK && config->network.users_file[0] != '\0') {
-        err = check_path(config, error, "network", "users_file", config->network.users_file);
+        err = config_check_path(config, error, "network", "users_file", config->network.users_file);
         make_absolute(&config->network.users_file);
     }
     if (err == ERR_OK)
@@ -120,7 +101,7 @@ enum err config_finish_archive(struct config *config, struct buf *error)
     for (unsigned i = 0; i < (archive_url_is_s3(config->archive.url) ? 4 : 5); i++) {
         if ((*paths[i])[0] == '\0')
             continue;
-        if (check_path(config, error, "archive", names[i], *paths[i]) != ERR_OK)
+        if (config_check_path(config, error, "archive", names[i], *paths[i]) != ERR_OK)
             return ERR_CONFIG;
         make_absolute(paths[i]);
     }
@@ -144,38 +125,12 @@ static enum err resolve_certificate(struct config *config, struct buf *error)
                                  "a file where network.%s is given, got nothing", names[1 - i]);
         if ((*paths[i])[0] == '\0')
             continue;
-        enum err err = check_path(config, error, "network", names[i], *paths[i]);
+        enum err err = config_check_path(config, error, "network", names[i], *paths[i]);
         if (err != ERR_OK)
             return err;
         make_absolute(paths[i]);
     }
     return ERR_OK;
-}
-
-/* Nobody but a shell replaces ~ and $HOME, and the data would go to a directory of that name. Where
- * there is one, it is meant. */
-static enum err check_path(const struct config *config, struct buf *error, const char *section,
-                           const char *name, const char *path)
-{
-    static const char *const homes[] = {"~/", "$HOME/", "${HOME}/"};
-    const char *home = getenv("HOME");
-    bool quoted = strncmp(path, "\u201c", 3) == 0 || strncmp(path, "\u2018", 3) == 0;
-    if ((path[0] != '~' && strchr(path, '$') == NULL && !quoted) || access(path, F_OK) == 0)
-        return ERR_OK;
-    if (quoted)
-        return config_refuse(config, error, section, name,
-                             "a path, got typographic quotes: '%.60s'", path);
-    for (size_t i = 0; i < sizeof homes / sizeof *homes && home != NULL; i++) {
-        size_t len = strlen(homes[i]);
-        if (strncmp(path, homes[i], len) == 0)
-            return config_refuse(config, error, section, name,
-                                 "a path without ~ and variables, which only a shell knows, got "
-                                 "'%.60s': write %.60s/%.60s",
-                                 path, home, path + len);
-    }
-    return config_refuse(config, error, section, name,
-                         "a path without ~ and variables, which only a shell knows, got '%.60s'",
-                         path);
 }
 
 static void make_absolute(char **path)
@@ -219,116 +174,6 @@ static enum err check_relations(struct config *config, struct buf *error)
         !address_parse(config->http.address, &address, &len))
         return config_refuse(config, error, "http", "address", "IP:PORT or nothing, got %s",
                              config->http.address);
-    return err;
-}
-
-enum err config_read_secrets(struct config *config, struct buf *error)
-{
-    enum err err = read_secret(config, "cluster", "secret_file", config->cluster.secret_file,
-                               &config->cluster.secret, &config->cluster.old_secret, error);
-    return err == ERR_OK
-               ? read_secret(config, "network", "password_file", config->network.password_file,
-                             &config->network.password, NULL, error)
-               : err;
-}
-
-enum err config_need_secret(struct config *config, struct buf *error)
-{
-    struct buf path = {0};
-    buf_printf(&path, "%s/" CONFIG_SECRET_FILE, config->dir);
-    buf_append_zeros(&path, 1);
-    enum err err = ERR_OK;
-    if (access((char *)path.ptr, F_OK) == 0)
-        err = read_secret(config, "cluster", "secret_file", (char *)path.ptr,
-                          &config->cluster.secret, &config->cluster.old_secret, error);
-    if (err == ERR_OK && config->cluster.secret[0] == '\0')
-        err = config_refuse(config, error, "cluster", "secret",
-                            "the secret of the cluster's other nodes, got none: give "
-                            "cluster.secret_file, or copy their file to %.120s",
-                            (char *)path.ptr);
-    buf_release(&path);
-    return err == ERR_OK ? check_secrets(config, error) : err;
-}
-
-/* From the file that the key names, where there is one and no secret yet. old: takes a second line;
- * NULL: there must be none. */
-static enum err read_secret(struct config *config, const char *section, const char *name,
-                            const char *path, char **secret, char **old, struct buf *error)
-{
-    if ((*secret)[0] != '\0' || path[0] == '\0')
-        return ERR_OK;
-    enum err err = check_path(config, error, section, name, path);
-    if (err != ERR_OK)
-        return err;
-    /* Without blocking: the path may be that of a FIFO, which isn't read. */
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
-    if (fd < 0)
-        return config_refuse(config, error, section, name,
-                             "a file with the secret, got '%.150s': %s", path, strerror(errno));
-    err = read_secret_file(fd, config, section, name, path, secret, old, error);
-    close(fd);
-    return err;
-}
-
-/* Ends the first line, without blanks behind it; returns the rest. */
-static char *cut_line(char *text)
-{
-    char *end = strchr(text, '\n');
-    if (end == NULL)
-        return text + strlen(text);
-    char *rest = end + 1;
-    while (end > text && strchr(" \t\r", end[-1]) != NULL)
-        end--;
-    *end = '\0';
-    return rest;
-}
-
-static void replace_text(char **text, const char *by)
-{
-    free(*text);
-    *text = strdup(by);
-    ASSERT(*text != NULL);
-}
-
-static enum err read_secret_file(int fd, const struct config *config, const char *section,
-                                 const char *name, const char *path, char **secret, char **old,
-                                 struct buf *error)
-{
-    struct stat status;
-    if (fstat(fd, &status) != 0 || !S_ISREG(status.st_mode))
-        return config_refuse(config, error, section, name, "a regular file, got '%.150s'", path);
-    if ((status.st_mode & 027) != 0)
-        return config_refuse(config, error, section, name,
-                             "a file that nobody else may use (chmod 600), got mode %03o of "
-                             "'%.150s'",
-                             status.st_mode & 0777u, path);
-    static const char mark[] = "\xef\xbb\xbf"; /* Windows' editors begin UTF-8 with it */
-    char text[SECRET_FILE_BYTES_MAX + 1];
-    ssize_t len = read(fd, text, sizeof text);
-    if (len >= 3 && memcmp(text, mark, 3) == 0) {
-        len -= 3;
-        memmove(text, text + 3, (size_t)len);
-    }
-    while (len > 0 && (size_t)len < sizeof text && strchr(" \t\r\n", text[len - 1]) != NULL)
-        len--;
-    bool valid = len > 0 && (size_t)len < sizeof text && memchr(text, '\0', (size_t)len) == NULL;
-    const char *second = "";
-    if (valid) {
-        text[len] = '\0';
-        second = old != NULL ? cut_line(text) : "";
-        valid = text[0] != '\0' && config_text_valid(text) && config_text_valid(second);
-    }
-    enum err err = ERR_OK;
-    if (!valid) {
-        err = config_refuse(
-            config, error, section, name, "%s of UTF-8 text, at most %u bytes, in '%.150s'",
-            old != NULL ? "one or two lines" : "one line", SECRET_FILE_BYTES_MAX, path);
-    } else {
-        replace_text(secret, text);
-        if (second[0] != '\0')
-            replace_text(old, second);
-    }
-    explicit_bzero(text, sizeof text);
     return err;
 }
 
@@ -397,7 +242,7 @@ static enum err check_cluster(const struct config *config, struct buf *error)
     if (check_zone(config, "node", "zone", config->node.zone, error) != ERR_OK ||
         check_zone(config, "cluster", "leader_zone", config->cluster.leader_zone, error) != ERR_OK)
         return ERR_CONFIG;
-    return check_secrets(config, error);
+    return config_check_secrets(config, error);
 }
 
 static enum err check_zone(const struct config *config, const char *section, const char *name,
@@ -409,27 +254,6 @@ static enum err check_zone(const struct config *config, const char *section, con
                          "a zone of 1 to %u characters from A-Z, a-z, 0-9, '.', '_' and '-', got "
                          "'%.80s'",
                          ROSTER_ZONE_LEN - 1, zone);
-}
-
-static enum err check_secrets(const struct config *config, struct buf *error)
-{
-    uint32_t nodes = config->node.count;
-    const char *secret = config->cluster.secret, *old = config->cluster.old_secret;
-    if (secret[0] != '\0' && strlen(secret) < SECRET_LEN_MIN)
-        return config_refuse(config, error, "cluster", "secret",
-                             "%u characters at least, got %zu: `openssl rand -hex 32` makes a good "
-                             "one",
-                             SECRET_LEN_MIN, strlen(secret));
-    if (old[0] != '\0' && strlen(old) < SECRET_LEN_MIN)
-        return config_refuse(config, error, "cluster", "old_secret",
-                             "%u characters at least, got %zu", SECRET_LEN_MIN, strlen(old));
-    if (nodes > 1 && secret[0] == '\0')
-        return config_refuse(config, error, "cluster", "secret",
-                             "a secret that all nodes share, where node.count is above 1 (it is "
-                             "%u), got none: give cluster.secret_file (or "
-                             "SIERRADB_CLUSTER_SECRET)",
-                             nodes);
-    return ERR_OK;
 }
 
 static enum err check_sentinel(const struct config *config, struct buf *error)
@@ -520,21 +344,4 @@ static enum err bound_by_segment(struct config *config, const char *name, uint64
                              *bytes);
     *bytes = bound;
     return ERR_OK;
-}
-
-/* "FILE:LINE: key: expected ..." where the key was given; else without the place. */
-static enum err config_refuse(const struct config *config, struct buf *error, const char *section,
-                              const char *name, const char *format, ...)
-{
-    const char *where = config_where_of(config, section, name);
-    if (where != NULL)
-        buf_printf(error, "%s: ", where);
-    config_key_print(config_key_find(section, name), error);
-    char text[256];
-    va_list args;
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    buf_printf(error, ": expected %s\n", text);
-    return ERR_CONFIG;
 }

@@ -1,6 +1,6 @@
 /* The configuration's keys and how values get into them: shared by config.c (keys, and what each
- * takes), config_value.c (values from text), config_file.c (the file) and config_finish.c with
- * config_archive.c (what values may stand together). Nobody else includes it. */
+ * takes), config_value.c (values from text), config_file.c (the file), config_secrets.c (files of
+ * secrets) and config_finish.c with config_archive.c (what values may stand together). */
 #pragma once
 
 #include "common/config.h"
@@ -61,6 +61,18 @@ unsigned config_node_entries(const struct config *config);
 /* "where: key: expected <what the key takes>, got <got>" */
 enum err config_mismatch(const struct config_key *key, const char *got, const char *where,
                          struct buf *error) MUST_CHECK;
+
+/* --- checks --- */
+/* Appends "FILE:LINE: key: expected ..." to *error, without the place if the key wasn't given, and
+ * returns ERR_CONFIG. */
+enum err config_refuse(const struct config *config, struct buf *error, const char *section,
+                       const char *name, const char *format, ...)
+    __attribute__((format(printf, 5, 6)));
+/* Refuses a path that only a shell would expand. */
+enum err config_check_path(const struct config *config, struct buf *error, const char *section,
+                           const char *name, const char *path) MUST_CHECK;
+/* Checks that a cluster has a secret, and that its secrets are long enough. */
+enum err config_check_secrets(const struct config *config, struct buf *error) MUST_CHECK;
 
 /* --- the section `archive` (config_archive.c) --- */
 struct config_refusal {

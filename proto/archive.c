@@ -53,7 +53,8 @@ const char *archive_state_text(uint64_t state)
                "from it, or set another archive.url";
     case ARCHIVE_OTHER_KEY:
         return "the archive was written with another archive.key_file, or none, so nothing is "
-               "shipped. Use that key, or set another archive.url";
+               "shipped. Use that key, with any comments that its file had, or set another "
+               "archive.url";
     default:
         return NULL;
     }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/lines.h"
 #include "common/retention.h"
 #include "netd/tls/certificate.h"
 #include "supervisor/backup/archive.h"
@@ -39,7 +40,7 @@ static int run_command(const struct options *options, bool help);
 static void warn_of_node_options(const struct options *options);
 static int refuse_unknown(const char *word);
 static int dump_run(const struct options *options);
-static void warn_of_readers(const struct options *options, const struct config *config);
+static void warn_of_secrets(const struct options *options, const struct config *config);
 static void warn_of_commas(const char *key, const char *patterns);
 static enum err load_for_node(const struct options *options, struct config *ret_config);
 static int check_config(const struct options *options);
@@ -204,7 +205,7 @@ static int check_config(const struct options *options)
         config_release(&config);
         return EXIT_FAILURE;
     }
-    warn_of_readers(options, &config);
+    warn_of_secrets(options, &config);
     config_print_shown(&config, &text);
     bool valid = check_files(&config);
     if (valid)
@@ -219,7 +220,7 @@ static int run_node(const struct options *options, const struct launch *launch)
     struct config config;
     struct buf error = {0};
     if (load_for_node(options, &config) == ERR_OK) {
-        warn_of_readers(options, &config);
+        warn_of_secrets(options, &config);
         if (restored_take(&config, &error) == ERR_OK && unused_clear(&config, &error) == ERR_OK)
             node_run(&config, launch);
         fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);
@@ -229,9 +230,13 @@ static int run_node(const struct options *options, const struct launch *launch)
     return EXIT_FAILURE;
 }
 
-static void warn_of_readers(const struct options *options, const struct config *config)
+static void warn_of_secrets(const struct options *options, const struct config *config)
 {
     const char *file = options_get(options, "config");
+    for (struct span rest = buf_span(&config->secrets.notes); rest.len > 0;) {
+        const struct span line = lines_take(&rest);
+        fprintf(stderr, "sierradb: warning: %.*s\n", (int)line.len, (const char *)line.ptr);
+    }
     if (file != NULL && config_file_is_exposed(config, file))
         fprintf(stderr,
                 "sierradb: warning: every user of this machine can read the password or secret in "

@@ -22,7 +22,8 @@ operator_lib = static_library('operator', 'files/sums.c', 'node/stats.c', 'opera
   'node/original.c', 'operator/control_client.c', 'operator/explain.c',
   include_directories: root, dependencies: [jansson, crypto], link_with: [link_lib, proto_lib, common_lib])
 sierradb = executable('sierradb', 'main.c', 'check_files.c',
-  '../archived/object/key.c', '../archived/storage/access.c', '../archived/storage/credentials.c',
+  '../archived/object/key.c', '../archived/object/key_file.c',
+  '../archived/storage/access.c', '../archived/storage/credentials.c',
   'backup/align.c', 'backup/cut.c', 'backup/divide.c', 'backup/offline.c', 'backup/prefix.c',
   'backup/accept_loss.c', 'backup/lost_events.c', 'backup/lost_groups.c', 'backup/lost_names.c',
   'backup/lost_timers.c', 'backup/reconcile.c', 'backup/refill.c', 'backup/refill_log.c', 'backup/remnants.c',

@@ -1,4 +1,4 @@
-/* Parses the archive's encryption keys, and derives all secrets from them by HKDF (RFC 5869) with
+/* Makes an encryption key of a text, and derives all secrets from it by HKDF (RFC 5869) with
  * SHA-256. One block of output is enough for each purpose.
  *
  * The text of a key, without white space and byte order mark, is extracted into one secret. That is
@@ -10,7 +10,6 @@
 #include <openssl/hmac.h>
 
 #include "common/assert.h"
-#include "common/lines.h"
 
 static void mac(struct span secret, struct span text, uint8_t ret_mac[static ARCHIVE_KEY_BYTES])
 {
@@ -55,34 +54,6 @@ bool archive_key_parse(struct span text, struct archive_key *ret_key)
     explicit_bzero(kept.ptr, kept.len);
     buf_release(&kept);
     return is_long;
-}
-
-/* Whether the line is blank or a comment. The zero bytes of UTF-16 are skipped too, because strchr
- * matches NUL. */
-static bool has_no_key(struct span line)
-{
-    size_t at = 0;
-    while (at < line.len && strchr(" \t\r\xfe\xff", line.ptr[at]) != NULL)
-        at++;
-    return at == line.len || line.ptr[at] == '#';
-}
-
-unsigned archive_key_parse_list(struct span text, struct buf *keys)
-{
-    keys->len = 0;
-    for (unsigned number = 1; text.len > 0; number++) {
-        const struct span line = lines_take(&text);
-        struct archive_key key;
-        if (has_no_key(line))
-            continue;
-        if (!archive_key_parse(line, &key))
-            return number;
-        BUF_PUSH(struct archive_key, keys, key);
-    }
-    struct archive_key *all = BUF_ITEMS(struct archive_key, keys);
-    for (size_t i = 1; i < BUF_COUNT(struct archive_key, keys); i++)
-        all[i - 1].next = &all[i];
-    return 0;
 }
 
 const struct archive_key *archive_key_find(const struct archive_key *first, uint64_t id)

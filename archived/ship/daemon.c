@@ -52,7 +52,9 @@ struct daemon {
     struct rounds rounds;
     bool can_ship;                  /* The key is read, and any predecessor is named. */
     char error[STORAGE_ERROR_SIZE]; /* the last error of this thread */
+    bool is_key_chosen;             /* see key_files_choose */
     char key_problem[STORAGE_ERROR_SIZE];
+    const char *key_advice;
     int64_t report_at_ms; /* the workers' next change is reported no sooner */
     bool has_logged_failure;
     uint64_t logged_ms;
@@ -68,11 +70,18 @@ struct probe {
     struct members_folder folder; /* the members of the newest generation */
 };
 
+struct key_choice {
+    struct storage *storage;
+    enum err err;
+};
+
 static void carry_out(struct daemon *daemon, enum round_action action);
 static void begin_round(struct daemon *daemon);
+static bool choose_key(struct daemon *daemon);
 static bool name_predecessor(struct daemon *daemon);
 static void tell_recorder(struct daemon *daemon, struct span members);
 static void probe_prefix(struct daemon *daemon);
+static void run_listing(struct daemon *daemon, void *(*list)(void *), void *ctx);
 static void wait_until(struct daemon *daemon, int64_t until_ms);
 static bool ask(struct daemon *daemon, enum msg_tag tag, struct msg *ret_answer);
 static struct msg report(struct daemon *daemon, bool wants_points);
@@ -105,6 +114,7 @@ int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t st
     struct daemon daemon = {.access = access,
                             .plan = plan,
                             .log = log,
+                            .key_advice = "",
                             .wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK),
                             .signal_fd = signalfd(-1, &signals, SFD_CLOEXEC)};
     ASSERT(daemon.wake_fd >= 0 && daemon.signal_fd >= 0);
@@ -164,7 +174,8 @@ static void carry_out(struct daemon *daemon, enum round_action action)
     case ROUND_ASK_FIRST_POINTS:
     case ROUND_ASK_SECOND_POINTS:
         answer = report(daemon, true);
-        peer_reader_on_reply(daemon->peer_reader, &answer.u.archive_reply);
+        if (daemon->is_key_chosen)
+            peer_reader_on_reply(daemon->peer_reader, &answer.u.archive_reply);
         tell_recorder(daemon, answer.u.archive_reply.members);
         rounds_on_points(lock_rounds(daemon), &answer.u.archive_reply, now_ms());
         break;
@@ -194,14 +205,39 @@ static void begin_round(struct daemon *daemon)
         (void)snprintf(daemon->error, sizeof daemon->error, "%.*s", (int)error.len,
                        error.len > 0 ? (char *)error.ptr : "");
     buf_release(&error);
-    if (is_loaded && !daemon->can_ship)
+    if (is_loaded && !daemon->is_key_chosen)
+        daemon->is_key_chosen = choose_key(daemon);
+    if (is_loaded && daemon->is_key_chosen && !daemon->can_ship)
         daemon->can_ship = daemon->plan == NULL || name_predecessor(daemon);
     if (daemon->can_ship) {
         workers_start(daemon->workers);
         key_files_check(daemon->access, daemon->workers, daemon->key_problem);
+        const char *advice = key_files_advise(daemon->access, daemon->workers);
+        if (advice != daemon->key_advice && advice[0] != '\0')
+            log_warn(daemon->log, "archive.key_misread", "help=\"%s\"", advice);
+        daemon->key_advice = advice;
     }
     rounds_on_begun(lock_rounds(daemon), daemon->can_ship, now_ms());
     workers_unlock(daemon->workers);
+}
+
+static void *run_key_choice(void *ctx)
+{
+    struct key_choice *choice = ctx;
+    choice->err = key_files_choose(choice->storage);
+    return NULL;
+}
+
+/* Only a key file with two readings costs a listing. Nothing is uploaded until that succeeds. */
+static bool choose_key(struct daemon *daemon)
+{
+    if (daemon->access->key_file.misread.id == 0)
+        return true;
+    struct key_choice choice = {.storage = storage_open(daemon->access)};
+    run_listing(daemon, run_key_choice, &choice);
+    memcpy(daemon->error, choice.storage->error, sizeof daemon->error);
+    storage_close(choice.storage);
+    return choice.err == ERR_OK;
 }
 
 /* Stores the marker that names the generation (the store's folder in the archive) which a split, an
@@ -257,14 +293,12 @@ static bool join_soon(pthread_t thread)
     return pthread_timedjoin_np(thread, NULL, &until) == 0;
 }
 
-/* Finds out whether the archive already has a store, for an empty node. A listing may take all of
- * archive.timeout_ms. Reports go on meanwhile, or the supervisor would take this process for
- * hung. */
-static void probe_prefix(struct daemon *daemon)
+/* Runs `list` in a thread, because a listing may take all of archive.timeout_ms. Reports go on
+ * meanwhile, or the supervisor would take this process for hung. */
+static void run_listing(struct daemon *daemon, void *(*list)(void *), void *ctx)
 {
-    struct probe probe = {.storage = storage_open(daemon->access)};
     pthread_t thread;
-    ASSERT(pthread_create(&thread, NULL, run_probe, &probe) == 0);
+    ASSERT(pthread_create(&thread, NULL, list, ctx) == 0);
     while (!join_soon(thread)) {
         if (daemon->error[0] == '\0')
             (void)snprintf(daemon->error, sizeof daemon->error,
@@ -272,6 +306,13 @@ static void probe_prefix(struct daemon *daemon)
                            daemon->access->config->archive.url);
         (void)report(daemon, false);
     }
+}
+
+/* Finds out whether the archive already has a store, for an empty node. */
+static void probe_prefix(struct daemon *daemon)
+{
+    struct probe probe = {.storage = storage_open(daemon->access)};
+    run_listing(daemon, run_probe, &probe);
     memcpy(daemon->error, probe.storage->error, sizeof daemon->error);
     storage_close(probe.storage);
     daemon->members.len = 0;
@@ -341,7 +382,8 @@ static void keep_damage(struct daemon *daemon, const struct shipper_report *repo
 static void pack_checks(struct daemon *daemon, const struct peer_check *peer, struct buf *out)
 {
     struct rec_archive_checks checks = {.peer_error = span_str(peer->error),
-                                        .is_split = peer->is_split};
+                                        .is_split = peer->is_split,
+                                        .key_advice = span_str(daemon->key_advice)};
     char sample[OBJECT_NAME_SIZE];
     int64_t scrubbed_ms = INT64_MAX;
     const struct dispatch *dispatch = workers_lock(daemon->workers);

@@ -71,18 +71,23 @@ void access_print_stats(struct access *access, struct buf *out)
 
 /* --- Keys --- */
 
-static bool read_key(struct access *access, struct archive_key *ret_key, struct buf *error)
+static bool read_key(struct access *access, struct archive_key_file *ret_file, struct buf *error)
 {
     struct buf text = {0};
     const bool is_read = read_file(access, OPENER_ARCHIVE_KEY, "archive.key_file", &text, error);
-    const bool is_key = is_read && archive_key_parse(buf_span(&text), ret_key);
+    const bool is_key = is_read && archive_key_parse_file(buf_span(&text), ret_file);
     if (is_read && !is_key)
-        buf_printf(error,
-                   "archive.key_file: %s: expected at least %u random characters, for example from "
-                   "`openssl rand -hex 32`",
-                   access->config->archive.key_file, ARCHIVE_KEY_TEXT_MIN);
+        access_refuse_key(access, error);
     secret_release(&text);
     return is_key;
+}
+
+void access_refuse_key(const struct access *access, struct buf *error)
+{
+    buf_printf(error,
+               "archive.key_file: %s: expected at least %u random characters, for example from "
+               "`openssl rand -hex 32`; comments don't count",
+               access->config->archive.key_file, ARCHIVE_KEY_TEXT_MIN);
 }
 
 static bool read_old_keys(struct access *access, struct buf *keys, struct buf *error)
@@ -95,7 +100,9 @@ static bool read_old_keys(struct access *access, struct buf *keys, struct buf *e
         read_file(access, OPENER_ARCHIVE_OLD_KEYS, "archive.old_keys_file", &text, error);
     const unsigned line = is_read ? archive_key_parse_list(buf_span(&text), keys) : 0;
     if (line != 0)
-        buf_printf(error, "archive.old_keys_file: %s:%u: expected a key of at least %u characters",
+        buf_printf(error,
+                   "archive.old_keys_file: %s:%u: expected a key of at least %u characters; a key "
+                   "of several lines must be joined into one",
                    path, line, ARCHIVE_KEY_TEXT_MIN);
     secret_release(&text);
     return is_read && line == 0;
@@ -105,30 +112,40 @@ static bool read_old_keys(struct access *access, struct buf *keys, struct buf *e
  * foreign ones. */
 static bool load_keys(struct access *access, struct buf *error)
 {
-    struct archive_key key;
+    struct archive_key_file file;
     if (access->config->archive.key_file[0] == '\0' || access->key.id != 0)
         return true;
-    if (read_key(access, &key, error) && read_old_keys(access, &access->old_keys, error)) {
-        key.next =
-            access->old_keys.len > 0 ? BUF_ITEMS(struct archive_key, &access->old_keys) : NULL;
-        access->key = key;
+    if (read_key(access, &file, error) && read_old_keys(access, &access->old_keys, error)) {
+        access->key_file = file;
+        access_choose_key(access, file.bare.id == 0);
     }
-    explicit_bzero(&key, sizeof key);
+    explicit_bzero(&file, sizeof file);
     return access->key.id != 0;
+}
+
+void access_choose_key(struct access *access, bool is_misread)
+{
+    const struct archive_key_file *file = &access->key_file;
+    access->key = is_misread ? file->misread : file->bare;
+    archive_key_add(&access->old_keys, is_misread ? &file->bare : &file->misread);
+    access->key.next =
+        access->old_keys.len > 0 ? BUF_ITEMS(struct archive_key, &access->old_keys) : NULL;
 }
 
 bool access_read_key_ids(struct access *access, struct buf *ids, struct buf *error)
 {
-    struct archive_key key;
-    struct buf old_keys = {0};
-    const bool is_read = read_key(access, &key, error) && read_old_keys(access, &old_keys, error);
+    struct archive_key_file file;
+    struct buf keys = {0};
+    const bool is_read = read_key(access, &file, error) && read_old_keys(access, &keys, error);
     ids->len = 0;
-    if (is_read)
-        BUF_PUSH(uint64_t, ids, key.id);
-    for (size_t i = 0; is_read && i < BUF_COUNT(struct archive_key, &old_keys); i++)
-        BUF_PUSH(uint64_t, ids, BUF_ITEMS(struct archive_key, &old_keys)[i].id);
-    explicit_bzero(&key, sizeof key);
-    secret_release(&old_keys);
+    if (is_read) {
+        archive_key_add(&keys, &file.bare);
+        archive_key_add(&keys, &file.misread);
+    }
+    for (size_t i = 0; is_read && i < BUF_COUNT(struct archive_key, &keys); i++)
+        BUF_PUSH(uint64_t, ids, BUF_ITEMS(struct archive_key, &keys)[i].id);
+    explicit_bzero(&file, sizeof file);
+    secret_release(&keys);
     return is_read;
 }
 
@@ -156,6 +173,7 @@ bool access_reload_credentials(struct access *access, struct buf *error)
                               "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
     } else if (read_file(access, OPENER_ARCHIVE_CREDENTIALS, "archive.credentials_file", &text,
                          error)) {
+        secret_file_decode(&text);
         const struct span name = profile.len > 0 ? profile : span_str("default");
         is_read = credentials_parse(buf_span(&text), name, &credentials);
         if (!is_read)
@@ -222,6 +240,7 @@ static bool read_token(struct access *access, struct role *role, struct buf *err
         return true;
     if (variable(name).len > 0) {
         is_read = read_file(access, OPENER_ARCHIVE_TOKEN, name, &text, error);
+        secret_file_decode(&text);
     } else {
         name = "AWS_CONTAINER_AUTHORIZATION_TOKEN";
         buf_append_span(&text, variable(name));

@@ -42,6 +42,8 @@ static struct span without_prefix(struct span text, const char *prefix)
 static struct span value_of(struct span text)
 {
     struct span value = trimmed(text);
+    if (secret_line_is_comment(value) && !secret_line_is_ambiguous(value))
+        return span_of(value.ptr, 0);
     const bool is_quoted = value.len > 0 && (value.ptr[0] == '"' || value.ptr[0] == '\'');
     const uint8_t end = is_quoted ? value.ptr[0] : ' ';
     size_t len = is_quoted;
@@ -105,7 +107,13 @@ bool credentials_equal(const struct credentials *one, const struct credentials *
 
 bool credentials_take_token(struct span text, struct buf *token)
 {
-    text = trimmed(text);
+    struct secret_reader reader = secret_file_read(text);
+    struct secret_line line;
+    if (!secret_file_next(&reader, &line))
+        return false;
+    text = line.bare;
+    if (secret_file_next(&reader, &line))
+        return false;
     for (size_t i = 0; i < text.len; i++) {
         if (text.ptr[i] < ' ' || text.ptr[i] > '~')
             return false;
@@ -113,13 +121,6 @@ bool credentials_take_token(struct span text, struct buf *token)
     token->len = 0;
     buf_append_span(token, text);
     return text.len > 0;
-}
-
-void secret_release(struct buf *secret)
-{
-    if (secret->ptr != NULL)
-        explicit_bzero(secret->ptr, secret->cap);
-    buf_release(secret);
 }
 
 /* --- Validity --- */

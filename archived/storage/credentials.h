@@ -2,7 +2,7 @@
  * Pure. */
 #pragma once
 
-#include "common/buf.h"
+#include "common/secret_file.h"
 
 /* All values are printable ASCII, since they go into HTTP headers. */
 struct credentials {
@@ -24,11 +24,9 @@ bool credentials_set(struct credentials *credentials, struct span id, struct spa
  * the first [section] count for every profile, so a file of shell variables works. */
 bool credentials_parse(struct span text, struct span profile, struct credentials *ret_credentials);
 bool credentials_equal(const struct credentials *one, const struct credentials *other);
-/* Replaces *token by the text without the white space around it. Returns false if that is empty, or
- * can't be a header's value. */
+/* Replaces *token by the text's only secret (common/secret_file.h). Returns false if it has none or
+ * several, or if that can't be a header's value. */
 bool credentials_take_token(struct span text, struct buf *token);
-/* Wipes the whole buffer, and releases it. */
-void secret_release(struct buf *secret);
 
 /* A role's credentials are renewed 15 minutes before they expire, or halfway if that is later. */
 struct validity validity_of_role(uint64_t now_ms, uint64_t lasts_ms);

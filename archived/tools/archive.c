@@ -202,20 +202,29 @@ static enum err read_any_head(struct archive *archive, struct archive_text *ret_
 static bool check_keys(const struct archive *archive)
 {
     const uint64_t own = archive->access->key.id;
+    bool needs_comments = false;
     for (uint32_t bucket = 0; bucket < archive->bucket_count; bucket++) {
         for (size_t i = 0; i < listing_count(&archive->listings[bucket]); i++) {
             const uint64_t id = listing_at(&archive->listings[bucket], i)->name.key_id;
-            if (archive_key_find(&archive->access->key, id) != NULL)
+            const struct archive_key *key = archive_key_find(&archive->access->key, id);
+            needs_comments |= key != NULL && key->is_misread;
+            if (key != NULL)
                 continue;
             fprintf(stderr, "sierradb: %s: bucket %" PRIu32 " %s\n", archive_name(archive).text,
                     bucket,
                     own == 0  ? "is encrypted: set archive.key_file (SIERRADB_ARCHIVE_KEY_FILE)"
                     : id == 0 ? "has objects that aren't encrypted, but archive.key_file is set"
                               : "is encrypted with another key than those of archive.key_file and "
-                                "archive.old_keys_file: see `sierradb archive list`");
+                                "archive.old_keys_file: see `sierradb archive list`. If the key's "
+                                "file had comments, give it with them");
             return false;
         }
     }
+    if (needs_comments)
+        fprintf(stderr,
+                "sierradb: warning: %s is encrypted with a key file's whole text, so the key "
+                "without its comments restores nothing: keep a copy of that file\n",
+                archive_name(archive).text);
     return true;
 }
 

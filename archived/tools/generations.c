@@ -85,15 +85,18 @@ static json_t *count_by_key(const struct archive *archive)
 
 static void describe_key(const struct archive *archive, uint64_t id, struct buf *out)
 {
-    const struct archive_key *own = &archive->access->key;
+    const struct access *access = archive->access;
+    const struct archive_key *key = archive_key_find(&access->key, id);
+    const bool is_own = id == access->key.id || id == access->key_file.misread.id;
     buf_printf(out, "%s ", generation_name(archive->generation).text);
     if (id == 0)
         buf_printf(out, "has objects that aren't encrypted\n");
     else
-        buf_printf(out, "needs the key %08" PRIx64 "%s\n", id,
-                   id == own->id                       ? " of archive.key_file"
-                   : archive_key_find(own, id) != NULL ? " of archive.old_keys_file"
-                                                       : ", which isn't configured");
+        buf_printf(out, "needs the key %08" PRIx64 "%s%s\n", id,
+                   is_own        ? " of archive.key_file"
+                   : key != NULL ? " of archive.old_keys_file"
+                                 : ", which isn't configured",
+                   key != NULL && key->is_misread ? ", with its comments" : "");
 }
 
 /* An old key is needed until it has left these lines. Leaders encrypt only their own generation
@@ -115,7 +118,7 @@ static void describe_keys(const struct archive *archive, struct buf *out)
     }
     for (void *at = json_object_iter(counts); at != NULL; at = json_object_iter_next(counts, at)) {
         const uint64_t id = strtoull(json_object_iter_key(at), NULL, 16);
-        if (has_several || id != own->id || own->next != NULL)
+        if (has_several || id != own->id || own->next != NULL || own->is_misread)
             describe_key(archive, id, out);
     }
     json_decref(counts);

@@ -4,6 +4,7 @@
 #include <stddef.h>
 
 #include "common/address.h"
+#include "common/secret_file.h"
 #include "netd/clients/clients.h"
 
 #define FULL_WARNING_MS 10000u
@@ -108,13 +109,19 @@ bool login_is_denied(const struct client *client)
 }
 
 /* Takes the same time wherever the first difference stands. */
-static bool is_right(struct span password, const char *expected)
+static bool is_right(struct span password, struct span expected)
 {
-    size_t len = strlen(expected);
-    unsigned difference = (unsigned)(len != password.len);
-    for (size_t i = 0; i < password.len; i++)
-        difference |= (unsigned)(password.ptr[i] ^ (uint8_t)expected[len == 0 ? 0 : i % len]);
-    return difference == 0 && len > 0;
+    unsigned difference = (unsigned)(expected.len != password.len);
+    for (size_t i = 0; i < password.len && expected.len > 0; i++)
+        difference |= (unsigned)(password.ptr[i] ^ expected.ptr[i % expected.len]);
+    return difference == 0 && expected.len > 0;
+}
+
+/* The line of network.password_file may have more than the bare password. Both forms log in. */
+static bool is_bare_password(const struct config *config, struct span password)
+{
+    return config->network.password_file[0] != '\0' &&
+           is_right(password, secret_line_strip(span_str(config->network.password)));
 }
 
 bool login_check(const struct client *client, struct span user, struct span password,
@@ -123,14 +130,17 @@ bool login_check(const struct client *client, struct span user, struct span pass
     const struct clients *clients = client->clients;
     *ret_identity = (struct identity){.name = OPERATOR_USER};
     if (span_equal(user, span_str(OPERATOR_USER)))
-        return client->own_machine && is_right(password, clients->operator_key);
+        return client->own_machine && is_right(password, span_str(clients->operator_key));
     if (client->on_trial)
         return false;
+    const struct span written = span_str(clients->config->network.password);
+    const bool is_default = span_equal(user, span_str(USERS_DEFAULT));
+    const bool is_bare = is_default && is_bare_password(clients->config, password);
     if (clients->accounts.in_file)
-        return check_account(client, user, password, ret_identity);
+        return check_account(client, user, password, ret_identity) ||
+               (is_bare && check_account(client, user, written, ret_identity));
     ret_identity->name = USERS_DEFAULT;
-    return (login_is_needless(client) || is_right(password, clients->config->network.password)) &&
-           span_equal(user, span_str(USERS_DEFAULT));
+    return is_default && (login_is_needless(client) || is_bare || is_right(password, written));
 }
 
 static bool check_account(const struct client *client, struct span user, struct span password,

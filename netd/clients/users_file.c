@@ -10,6 +10,8 @@
 #include <unistd.h>
 #include <xxhash.h>
 
+#include "common/secret_file.h"
+
 static bool read_text(int fd, struct stat *ret_status, struct buf *text, struct buf *error);
 
 enum err users_file_read(const struct config *config, struct opener *opener,
@@ -24,14 +26,14 @@ enum err users_file_read(const struct config *config, struct opener *opener,
     }
     struct buf text = {0};
     struct users *users = NULL;
-    if (read_text(fd, status, &text, error))
+    if (read_text(fd, status, &text, error)) {
+        secret_file_decode(&text);
         users = users_parse(buf_span(&text), acts, config->network.password, error);
+    }
     close(fd);
     if (users != NULL)
         *ret_file = (struct users_file){.users = users, .hash = XXH3_64bits(text.ptr, text.len)};
-    if (text.len > 0)
-        explicit_bzero(text.ptr, text.len);
-    buf_release(&text);
+    secret_release(&text);
     return users != NULL ? ERR_OK : ERR_CONFIG;
 }
 

@@ -95,9 +95,13 @@ enum presence join_probe(const struct config *config, const struct config_peer *
 struct peer_tls_keys *join_keys(const struct config *config)
 {
     const char *secret = config->cluster.secret[0] != '\0' ? config->cluster.secret : "none";
-    return peer_tls_keys_new(span_str(secret), span_str(config->cluster.old_secret),
-                             span_str(config->cluster.name), config->node.index,
-                             PEER_KEY_BYTES_MAX);
+    const struct span name = span_str(config->cluster.name);
+    struct peer_tls_keys *keys =
+        peer_tls_keys_new(span_str(secret), span_str(config->cluster.old_secret), name,
+                          config->node.index, PEER_KEY_BYTES_MAX);
+    if (config->cluster.secret_file[0] != '\0')
+        peer_tls_keys_add_bare(keys, name);
+    return keys;
 }
 
 /* Makes one round. Returns DENIED only if all addresses have denied the handshake. */

@@ -20,6 +20,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/secret_file.h"
 
 #define KEY_BYTES    32u
 #define IDENTITY_LEN 80u
@@ -37,7 +38,7 @@ struct peer_tls_keys {
     SSL_CTX *ctx;
     BIO_METHOD *buffers;
     EVP_KDF *hkdf;
-    struct secret list[2]; /* the present one and the old one */
+    struct secret list[4]; /* the present one, the old one, and their bare forms */
     unsigned count;
     uint32_t node;
     uint64_t key_bytes_max;
@@ -107,6 +108,18 @@ struct peer_tls_keys *peer_tls_keys_new(struct span secret, struct span old_secr
     if (old_secret.len > 0)
         add_secret(keys, old_secret, cluster_name);
     return keys;
+}
+
+void peer_tls_keys_add_bare(struct peer_tls_keys *keys, struct span cluster_name)
+{
+    const unsigned count = keys->count;
+    ASSERT(count <= 2);
+    for (unsigned i = 0; i < count; i++) {
+        const struct span written = buf_span(&keys->list[i].bytes);
+        const struct span bare = secret_line_strip(written);
+        if (bare.len < written.len && bare.len >= SECRET_LEN_MIN)
+            add_secret(keys, bare, cluster_name);
+    }
 }
 
 void peer_tls_keys_free(struct peer_tls_keys *keys)

@@ -78,6 +78,8 @@ enum err peer_wire_new(struct netd_env *env, const struct config *config, const 
             (unsigned)min_u64(config->heartbeat.timeout_ms,
                               max_u64(USER_TIMEOUT_MS_MIN, 2 * config->heartbeat.interval_ms)),
     };
+    if (config->cluster.secret_file[0] != '\0')
+        peer_tls_keys_add_bare(wire->keys, span_str(config->cluster.name));
     for (unsigned i = 0; i <= SOURCE_BELIEVED; i++)
         TAILQ_INIT(&wire->sources[i].list);
     wire->unproven_max = PEER_STRANGERS_MAX;

@@ -1,5 +1,5 @@
 /* Parses the text of network.users_file, which has Redis's ACL syntax: one line `user NAME RULE...`
- * for each user, and comment lines that begin with #. user.c applies the rules. Any error, also a
+ * for each user, and comments (secret_file.h). user.c applies the rules. Any error, also a
  * repeated name, refuses the whole text. The users are sorted by name, for bisection.
  *
  * If no line defines `default`, it is added with all permissions. It is enabled only if
@@ -11,6 +11,7 @@
 #include "common/assert.h"
 #include "common/lines.h"
 #include "common/operator_key.h"
+#include "common/secret_file.h"
 
 static bool parse_line(struct users *users, struct span line, const struct acts *acts,
                        struct buf *error);
@@ -114,9 +115,9 @@ static bool parse_line(struct users *users, struct span line, const struct acts 
         buf_printf(error, "a zero byte, as in UTF-16: save the file as UTF-8");
         return false;
     }
-    struct span word = next_word(&line);
-    if (word.len == 0 || word.ptr[0] == '#')
+    if (secret_line_is_comment(line))
         return true;
+    struct span word = next_word(&line);
     if (!span_equal(word, span_str("user"))) {
         buf_printf(error, "expected `user`, a name and the user's rules");
         return false;

@@ -2,11 +2,14 @@
 #include "supervisor/node/password.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <sys/random.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/lines.h"
+#include "proto/messages.h"
 #include "supervisor/node/datadir.h"
 
 /* Twice as many hexadecimal digits. */
@@ -15,6 +18,7 @@
 
 static enum err use_file(struct config *config, const char *path, const struct log *log,
                          struct buf *error);
+static bool may_have_older_node(struct span nodes);
 static enum err make_file(const char *dir, const char *name, unsigned bytes, struct buf *error);
 static void tell_who_is_served(const struct config *config, const struct log *log);
 
@@ -63,6 +67,33 @@ enum err password_prepare_secret(struct config *config, bool make, struct buf *e
         err = make_file(config->dir, CONFIG_SECRET_FILE, SECRET_BYTES, error);
     buf_release(&path);
     return err == ERR_OK ? config_need_secret(config, error) : err;
+}
+
+void password_pack_notes(const struct config *config, struct span nodes, struct buf *out)
+{
+    for (struct span rest = buf_span(&config->secrets.notes); rest.len > 0;)
+        rec_pack_report_problem(out, &(struct rec_report_problem){lines_take(&rest)});
+    if (!config->secrets.was_comment_secret || !may_have_older_node(nodes))
+        return;
+    const char *text =
+        "cluster.secret_file has a comment, which versions up to 0.6.0 accept as the secret from "
+        "anybody: upgrade all nodes. If that comment is all that their files share, give it as "
+        "cluster.old_secret until all have the same secret";
+    rec_pack_report_problem(out, &(struct rec_report_problem){span_str(text)});
+}
+
+/* A node that has never been heard has no version, and may be refused for its secret. */
+static bool may_have_older_node(struct span nodes)
+{
+    struct rec_report_node node;
+    while (rec_next_report_node(&nodes, &node) == ERR_OK) {
+        char version[32];
+        (void)snprintf(version, sizeof version, "%.*s", (int)node.version.len,
+                       node.version.len > 0 ? (const char *)node.version.ptr : "");
+        if (node.removed == 0 && strverscmp(version, "0.7") < 0)
+            return true;
+    }
+    return false;
 }
 
 static enum err make_file(const char *dir, const char *name, unsigned bytes, struct buf *error)

@@ -4,6 +4,7 @@
 
 #include "proto/faults.h"
 #include "supervisor/node/internal.h"
+#include "supervisor/node/password.h"
 #include "supervisor/node/ready.h"
 #include "supervisor/node/stats.h"
 #include "supervisor/node/usage.h"
@@ -62,8 +63,9 @@ static uint64_t rate(uint64_t now, uint64_t before, uint64_t ms)
 
 void report_status(const struct node *node, struct buf *answer)
 {
-    struct buf processes = {0}, waits_for = {0}, problems = {0}, note = {0};
+    struct buf processes = {0}, waits_for = {0}, problems = {0}, note = {0}, notes = {0};
     archive_pack_note(node, &note);
+    password_pack_notes(node->config, (struct span){0}, &notes);
     const char *state = pack_processes(node, &processes);
     bool faulty = pack_readiness(node, &waits_for, &problems);
     if (faulty && node->supervisor.children[0].state == CHILD_UP)
@@ -81,7 +83,9 @@ void report_status(const struct node *node, struct buf *answer)
                               .problems = buf_span(&problems),
                               .processes = buf_span(&processes),
                               .note = buf_span(&note),
+                              .notes = buf_span(&notes),
                           });
+    buf_release(&notes);
     buf_release(&processes);
     buf_release(&note);
     buf_release(&waits_for);

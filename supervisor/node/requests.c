@@ -2,6 +2,7 @@
 #include "common/config_keys.h"
 #include "common/data_format.h"
 #include "supervisor/node/internal.h"
+#include "supervisor/node/password.h"
 
 #define REPORT_MS_MAX 5000u
 /* In place of a token of the control socket: netd has asked for the cluster's status. */
@@ -358,10 +359,12 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
                                       .replicas = report->replicas,
                                       .problems = report->problems,
                                       .moving = report->moving,
-                                      .notes = report->notes,
                                       .settles = report->settles,
                                       .split = report->split};
-    struct buf answer = {0}, problems = {0}, note = {0};
+    struct buf answer = {0}, problems = {0}, note = {0}, notes = {0};
+    buf_append_span(&notes, report->notes);
+    password_pack_notes(config, report->nodes, &notes);
+    reply.notes = buf_span(&notes);
     archive_on_cluster(node, &reply);
     split_on_cluster(node, report);
     archive_pack_note(node, &note);
@@ -372,6 +375,7 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
     reply.problems = buf_span(&problems);
     msg_pack_cluster_reply(&answer, &reply);
     answer_awaited(node, report->req_id, &answer);
+    buf_release(&notes);
     buf_release(&problems);
     buf_release(&note);
 }

@@ -55,6 +55,7 @@ json_t *status_json(const struct msg_status_reply *m)
                   json_array_size(waits_for) == 0, "waits_for", waits_for, "processes", processes);
     ASSERT(status != NULL);
     json_object_set_new(status, "problems", texts_json(m->problems));
+    json_object_set_new(status, "notes", texts_json(m->notes));
     json_object_set_new(status, "readers", readers_json(netd_stats));
     set_if_there(status, "archive", archive_json_of_node(m));
     return status;

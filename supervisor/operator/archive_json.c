@@ -70,6 +70,7 @@ static void add_node(struct summary *summary, const struct rec_archive_note *not
     add_error(summary, name, note->error);
     add_error(summary, name, checks.peer_error);
     add_error(summary, name, checks.damage);
+    add_error(summary, name, checks.key_advice);
 }
 
 static void add_bucket(struct summary *summary, const struct rec_shipped_bucket *bucket)

@@ -98,6 +98,9 @@ void status_print(const json_t *status, unsigned columns, struct buf *out)
     for (size_t i = 0; i < json_array_size(processes); i++)
         status_print_groups(json_array_get(processes, i), columns, out);
     print_readers(status, columns, out);
+    const json_t *notes = json_object_get(status, "notes");
+    for (size_t i = 0; i < json_array_size(notes); i++)
+        text_print(out, columns, "note: %s", json_string_value(json_array_get(notes, i)));
     parked_notes_print(status, columns, out);
     archive_lines_print(status, columns, out);
 }

@@ -8,6 +8,7 @@ A bucket is a Raft group. `trial` runs three nodes under clients of its own, whi
 doubled or moved. Clients may have seen only errors that allow a retry (RETRIED)."""
 
 import os
+from typing import Any
 
 from loaded import RETRIED, SMALL, trial_of
 from nodes import BUCKETS, ClusterNode, leaders_of, wait_for
@@ -29,13 +30,13 @@ def names_the_unshipped(node: ClusterNode, upgraded: int) -> bool:
     return report["archive"]["unshipped"] == wanted and ("no node ships bucket" in said) == bool(wanted)
 
 
-def expect_restored(trial: Trial, url: str, build: str) -> None:
+def expect_restored(trial: Trial, url: str, build: str, config: dict[str, Any] | None = None) -> None:
     """Checks that a restore has the cluster's events. The trial has finished, so its nodes are started again."""
     first = trial.cluster.start().nodes[0]
     wait_archived(first)
     stored = scan(first, range(ACTIVE))
     trial.cluster.stop()
-    with Node(os.path.join(trial.base, "restored"), first.port, build=build, wait=None) as restored:
+    with Node(os.path.join(trial.base, "restored"), first.port, config, build=build, wait=None) as restored:
         restored.host = "127.0.0.1"  # type: ignore[attr-defined]
         restored.cli("restore", url, "-d", restored.dir)
         trial.expect(scan(restored.start(), range(ACTIVE)) == stored, "the restore has the cluster's events")

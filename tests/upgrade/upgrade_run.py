@@ -20,6 +20,7 @@ import growth
 import interface
 import leftovers
 import make_directories
+import misread
 import mixed
 import positions
 import programs
@@ -36,7 +37,7 @@ from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PARTS = ["interface", "directories", "programs", "access", "rolling", "formats", "positions", "growth", "zones",
-         "transactions", "tags", "runs", "workers", "commits", "ages", "even", "splits", "archive", "mixed"]
+         "transactions", "tags", "runs", "workers", "commits", "ages", "even", "splits", "archive", "misread", "mixed"]
 QUICK_PARTS = PARTS[:3]
 # This part needs Node.js and Java, so it runs only when it is named.
 ALL_PARTS = [*PARTS, "libraries"]
@@ -126,6 +127,14 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             yield case(f"{BEFORE_SPLITS.version}/splits", BEFORE_SPLITS, splits.run, BEFORE_SPLITS, options.seed)
         case "archive":
             yield from (case(f"{each.version}/archive", each, archiving.run, each, options.seed) for each in RELEASES)
+        case "misread":
+            release = BY_VERSION["0.6.0"]
+            for form in misread.CLUSTER_FILES:
+                yield case(f"0.6.0/misread-cluster-{form}", release, misread.cluster, form, release, options.seed)
+            yield case("0.6.0/misread-shared-comment", release, misread.shared_comment, release, options.seed)
+            for form, files in misread.archive_cases().items():
+                yield case(f"0.6.0/misread-key-{form}", release, misread.archive, *files, release)
+            yield case("0.6.0/misread-password", release, misread.password, release)
         case "mixed":
             release = BY_VERSION[options.release]
             for name in options.mixed or mixed.USUAL:

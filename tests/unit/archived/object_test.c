@@ -111,7 +111,8 @@ START_TEST(a_key_outlasts_editors)
         for (size_t i = 0; text[i] != '\0'; i++)
             utf16[2 + (2 * i) + is_big_endian] = (uint8_t)text[i];
         ck_assert_uint_eq(archive_key_parse_list(span_of(utf16, sizeof utf16), &keys), 0);
-        ck_assert_uint_eq(BUF_COUNT(struct archive_key, &keys), 1);
+        for (size_t i = 1; i < BUF_COUNT(struct archive_key, &keys); i++)
+            ck_assert(BUF_ITEMS(struct archive_key, &keys)[i].is_misread);
         ck_assert_uint_eq(BUF_ITEMS(struct archive_key, &keys)->id, KEY_ID);
     }
     buf_release(&keys);

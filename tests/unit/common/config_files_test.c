@@ -136,7 +136,7 @@ static void use_two_secrets(char *path)
 
 START_TEST(the_secret_may_come_from_a_file)
 {
-    char path[32], expected[256];
+    char path[32], expected[320];
     char *env[] = {"SIERRADB_NETWORK_PEERS=a:1,b:1,c:1", "SIERRADB_NODE_INDEX=2", NULL};
     ck_assert_int_eq(config_load_env(&config, env, &error), ERR_OK);
     give_secret_file("0123456789abcdef \n\n", 19, 0640, path);
@@ -183,19 +183,20 @@ START_TEST(the_secret_may_come_from_a_file)
          "a file that nobody else may use (chmod 600), got mode 644 of '%s'"},
         {"0123456789abcdef", 16, 0620,
          "a file that nobody else may use (chmod 600), got mode 620 of '%s'"},
-        {"\n", 1, 0600, "one or two lines of UTF-8 text, at most 4096 bytes, in '%s'"},
-        {"\nabc", 4, 0600, "one or two lines of UTF-8 text, at most 4096 bytes, in '%s'"},
+        {"\n", 1, 0600,
+         "a secret, got only comments or blank lines in '%s': add one. If such a line is in use as "
+         "the secret, give it as cluster.old_secret until all nodes have the new one"},
         {"01234\n567\nabcdef", 16, 0600,
-         "one or two lines of UTF-8 text, at most 4096 bytes, in '%s'"},
+         "one or two secrets, got another in line 3 of '%s': begin a comment with #"},
         {"0123456789\0abcdef", 17, 0600,
-         "one or two lines of UTF-8 text, at most 4096 bytes, in '%s'"},
+         "UTF-8 text without control characters, at most 4096 bytes, in line 1 of '%s'"},
     };
     for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
         ck_assert_int_eq(config_set(&config, "cluster.secret", "", "-x", &error), ERR_OK);
         give_secret_file(wrong[i].content, wrong[i].len, wrong[i].mode, path);
         ck_assert_int_eq(config_finish(&config, &error), ERR_CONFIG);
         unlink(path);
-        char text[160];
+        char text[256];
         snprintf(text, sizeof text, wrong[i].error, path);
         snprintf(expected, sizeof expected, "-x: cluster.secret_file: expected %s\n", text);
         check_error(expected);
