@@ -22,6 +22,7 @@ enum append_flags {
     APPEND_PREPARES = 16, /* holds keys for a transaction (messages_transactions.def) */
     APPEND_LOOKS_UP = 32, /* only asks for its first answer; ERR_NOTFOUND where there was none */
     APPEND_CHECKS = 64,   /* beside that, without events: ERR_NOTFOUND where its guards hold */
+    APPEND_CHAINED = 128, /* its only guard is a GUARD_CHAIN */
 };
 
 /* What a guard demands of its stream. */
@@ -32,7 +33,10 @@ enum guard_kind {
     GUARD_INTACT,     /* nothing of it was erased at or above the partition's watermark `length` */
     GUARD_KEY_INTACT, /* the same for all streams of the partition key */
     GUARD_COMMAND,    /* no request with another hash than `length` has stored `event_id` */
+    GUARD_CHAIN,      /* this leader has stored `length` appends of the chain `event_id` */
 };
+/* The text of ERR_INVALID for a kind of guard that the leader doesn't know. */
+#define GUARDS_MALFORMED "the list of guards is malformed"
 
 enum read_mode {
     READ_DEFAULT, /* any replica that is up to date, cut at its watermark */

@@ -94,8 +94,8 @@ EFFECT = {
 }
 # Errors that never reach a client: of the command line, the start, or inside a process.
 INTERNAL = {"ERR_OK", "ERR_CONFIG", "ERR_LOCKED", "ERR_TRUNCATED", "ERR_AGAIN"}
-# Codes that netd sends itself, as Redis does; they aren't in err.def.
-OTHER_CODES = {"NOPERM", "EXECABORT", "BUSYGROUP", "NOPROTO", "UNBLOCKED"}
+# Codes that netd sends itself, most as Redis does; they aren't in err.def.
+OTHER_CODES = {"NOPERM", "EXECABORT", "BUSYGROUP", "NOPROTO", "UNBLOCKED", "SKIPPED"}
 # In place of default messages that a client's author can't act on.
 MEANINGS = {"TRYAGAIN": "the node is overloaded, the leader is changing, or another transaction holds a key",
             "READERR": "stored data is corrupt"}

@@ -125,11 +125,13 @@ static void request_free(struct request *request)
     buf_clear(&request->bytes, KEEP_BYTES);
     buf_clear(&request->lookup.body, KEEP_BYTES);
     buf_clear(&request->trims, KEEP_BYTES);
+    request->note.len = 0;
     if (pool->count >= POOL_COUNT_MAX) {
         buf_release(&request->out);
         buf_release(&request->bytes);
         buf_release(&request->lookup.body);
         buf_release(&request->trims);
+        buf_release(&request->note);
         free(request);
         return;
     }

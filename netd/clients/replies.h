@@ -61,12 +61,14 @@ struct request_append {
     bool given_key;  /* ... or a partition key */
     bool must_exist; /* XADD's NOMKSTREAM */
     bool several_keys; /* of a transaction: its errors name the stream */
+    bool is_link;      /* of a chain: netd/commands/chain.h */
     uint32_t format; /* that its events need: common/data_format.h; 0: none does */
     uint32_t partition;
     uint32_t tag_count; /* of all its events */
     uint64_t event_count;
     uint64_t writer; /* append_req's `connection`; 0: its client's id */
     struct uuid partition_key;
+    const char *refusal_code; /* of a deferred refusal (netd/commands/policy.h); NULL: none */
     /* Writes the reply. False: the bucket's answer can't be read. */
     bool (*write)(struct request *request, const struct msg_append_reply *reply);
     void (*done)(struct request *request, const struct msg *reply);
@@ -129,6 +131,7 @@ struct request {
     struct call call;
     bool writing;     /* it is on its way, and goes on if the client leaves */
     struct buf trims; /* of an append: deletion_ask records */
+    struct buf note;  /* of an append: its deferred refusal's text, or else its chain's guard */
 
     /* These run other kinds of commands as their steps. */
     struct exec *exec;

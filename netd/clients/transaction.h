@@ -32,6 +32,7 @@ struct transaction {
     bool open;     /* MULTI came, EXEC or DISCARD didn't yet */
     bool refused;  /* a command was refused: EXEC will do nothing */
     bool given_up; /* ... for a passing reason: the node needed the memory */
+    bool has_ids;  /* a client has chosen the id of an event, so it may be a retry */
     struct queued *first, *last;
     uint32_t count;
     uint64_t bytes; /* memory that the commands hold */

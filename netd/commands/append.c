@@ -11,9 +11,10 @@
 #include "common/json_quote.h"
 #include "common/limits.h"
 #include "common/partition_map.h"
+#include "netd/commands/chain.h"
 #include "netd/commands/mistakes.h"
+#include "netd/commands/policy.h"
 #include "netd/resp/entry.h"
-#include "netd/resp/events.h"
 #include "proto/extensions.h"
 
 /* What services->entry keeps between commands. */
@@ -27,32 +28,38 @@ static enum handled make_schedule(struct request *request, const struct append_a
 static void take_placeholder(struct request *request, struct append_args *event);
 static void add_trim(struct request *request, const struct trim_args *trim);
 static void tell_untrimmed(struct request *request, struct span stream, bool is_time);
-static enum handled check_event(struct services *services, const struct append_args *event,
+static enum handled check_event(struct request *request, const struct append_args *event,
                                 struct buf *error);
-static bool check_expectation(const struct services *services, const struct append_args *event,
-                              struct buf *error);
+static enum handled check_expectation(struct request *request, const struct append_args *event,
+                                      struct buf *error);
 static struct uuid event_id(struct services *services, const struct append_args *event,
                             uint32_t index, uint64_t now_ms);
 static void on_append(struct call *call, const struct msg *reply);
 static void answer(struct request *request, const struct msg *reply);
-static bool answer_event(struct request *request, const struct msg_append_reply *reply);
-static bool answer_events(struct request *request, const struct msg_append_reply *reply);
-static bool answer_entry(struct request *request, const struct msg_append_reply *reply);
-static bool is_of_other_key(struct span text);
 static enum handled refuse_untagged(struct span stream, struct span tag, struct buf *error);
-static void print_wrong_version(struct buf *error, const struct rec_new_event *event,
-                                uint64_t length);
 static bool ids_differ(struct request *request, struct buf *error);
 static int compare_ids(const void *a, const void *b);
+
+static bool has_id(const struct append_args *event)
+{
+    return (event->given & (OPTION_EVENT_ID | OPTION_TOKEN)) != 0;
+}
 
 enum handled cmd_eappend(struct request *request, struct args *args)
 {
     struct append_args event;
-    if (!args_append(args, &event) || !check_expectation(request->services, &event, args->error))
+    if (!args_append(args, &event))
         return HANDLED_FAILED;
+    enum handled handled = HANDLED_LATER;
+    if ((event.given & OPTION_CHAIN) != 0)
+        handled = chain_take(request, &event.link, args->error);
+    if (handled == HANDLED_LATER)
+        handled = check_expectation(request, &event, args->error);
+    if (handled != HANDLED_LATER)
+        return handled;
     if (event.stream.ptr[0] == '$')
         take_placeholder(request, &event);
-    request->append.write = answer_event;
+    request->append.write = append_write_event;
     request->append.partition_key = event.partition_key;
     return add_event(request, &event, 0, args->error);
 }
@@ -65,13 +72,13 @@ enum handled cmd_emappend(struct request *request, struct args *args)
     const bool is_tag = args_take_tag(args, &key);
     if (!is_tag && !args_uuid(args, "partition key", &key))
         return HANDLED_FAILED;
-    request->append.write = answer_events;
+    request->append.write = append_write_events;
     request->append.partition_key = key;
     request->append.given_key = !is_tag;
     do {
         struct append_args event;
         if (!args_multi_event(args, &event) ||
-            !check_expectation(request->services, &event, args->error))
+            check_expectation(request, &event, args->error) != HANDLED_LATER)
             return HANDLED_FAILED;
         if (event.key_in_name && !uuid_equal(&event.partition_key, &key)) {
             buf_printf(args->error, "the partition key before a stream's name isn't the first "
@@ -107,17 +114,20 @@ enum handled cmd_xadd(struct request *request, struct args *args)
     if (!args_xadd(args, request->services->config->partition.count, &request->services->entry,
                    &xadd))
         return HANDLED_FAILED;
-    request->append.write = answer_entry;
+    request->append.write = append_write_entry;
     request->append.partition_key = xadd.event.partition_key;
     request->append.must_exist = xadd.must_exist;
+    request->append.given_id |= has_id(&xadd.event);
+    enum handled handled = HANDLED_LATER;
     /* Many programs send ~ with each append. It allows that more events stay: so all may. */
     if (xadd.trim.given && rights_may_trim(request, xadd.event.stream))
         add_trim(request, &xadd.trim);
     else if (xadd.trim.given && !xadd.trim.approximate)
-        return rights_refuse_deletion(request, xadd.event.stream);
+        handled = policy_refuse_trim(request, xadd.event.stream, args->error);
     else if (xadd.trim.given || xadd.trim.is_time)
         tell_untrimmed(request, xadd.event.stream, xadd.trim.is_time);
-    enum handled handled = add_event(request, &xadd.event, 0, args->error);
+    if (handled == HANDLED_LATER)
+        handled = add_event(request, &xadd.event, 0, args->error);
     buf_clear(&request->services->entry, ENTRY_KEEP_BYTES);
     return handled;
 }
@@ -177,7 +187,8 @@ static enum handled add_event(struct request *request, const struct append_args 
                               uint32_t index, struct buf *error)
 {
     struct services *services = request->services;
-    enum handled handled = check_event(services, event, error);
+    request->append.given_id |= has_id(event);
+    enum handled handled = check_event(request, event, error);
     if (handled == HANDLED_LATER && event->tags.len > 0)
         handled = add_tags(request, event->tags, error);
     const bool is_schedule = (event->given & (OPTION_DELAY | OPTION_DUE)) != 0;
@@ -210,14 +221,10 @@ static enum handled add_event(struct request *request, const struct append_args 
     request->append.event_count++;
     if (event->stream.len > STREAM_SHORT_LEN_MAX)
         append_need_format(request, DATA_FORMAT_LONG_NAMES);
-    request->append.given_id |= (event->given & (OPTION_EVENT_ID | OPTION_TOKEN)) != 0;
     request->append.given_key |= event->key_in_name || (event->given & OPTION_PARTITION_KEY) != 0;
-    uint64_t bytes_max = services->config->append.max_transaction_bytes;
-    if (request->bytes.len <= bytes_max)
-        return HANDLED_LATER;
-    buf_printf(error, "the transaction's events exceed %lu bytes (append.max_transaction_bytes)",
-               bytes_max);
-    return HANDLED_TOO_BIG;
+    return request->bytes.len <= services->config->append.max_transaction_bytes
+               ? HANDLED_LATER
+               : policy_refuse_events(request, error);
 }
 
 /* Checks an event's tags, and counts them for its transaction. */
@@ -242,19 +249,17 @@ static enum handled make_schedule(struct request *request, const struct append_a
     struct services *services = request->services;
     const uint64_t now_ms = services_time_ms(services);
     struct schedule schedule = {event->due_ms, event->name};
-    if ((event->given & OPTION_DELAY) != 0) {
+    if ((event->given & OPTION_DELAY) != 0)
         schedule.due_ms += now_ms + (event->due_ms > 0);
-    } else if (event->due_ms > now_ms + SCHEDULE_AHEAD_MS_MAX) {
-        buf_printf(error, "due must be at most 10 years ahead, in Unix milliseconds, but got %lu",
-                   event->due_ms);
+    else if (event->due_ms > now_ms + SCHEDULE_AHEAD_MS_MAX &&
+             policy_refuse_due(request, event->due_ms, error) != HANDLED_LATER)
         return HANDLED_FAILED;
-    }
     extensions_add_schedule(&services->extensions, &schedule);
     append_need_format(request, DATA_FORMAT_WORKERS);
     return HANDLED_LATER;
 }
 
-static enum handled check_event(struct services *services, const struct append_args *event,
+static enum handled check_event(struct request *request, const struct append_args *event,
                                 struct buf *error)
 {
     if (event->stream.ptr[0] == '$' && !event->is_placeholder) {
@@ -283,28 +288,18 @@ static enum handled check_event(struct services *services, const struct append_a
         return HANDLED_FAILED;
     }
     uint64_t bytes = event->metadata.len + event->payload.len + event->tags.len;
-    if (bytes > services->config->append.max_event_bytes) {
-        buf_printf(error,
-                   "%smetadata and payload of %lu bytes exceed %lu bytes (append.max_event_bytes)",
-                   event->tags.len > 0 ? "tags, " : "", bytes,
-                   services->config->append.max_event_bytes);
-        return HANDLED_TOO_BIG;
-    }
-    return HANDLED_LATER;
+    return bytes <= request->services->config->append.max_event_bytes
+               ? HANDLED_LATER
+               : policy_refuse_event(request, event, bytes, error);
 }
 
-static bool check_expectation(const struct services *services, const struct append_args *event,
-                              struct buf *error)
+static enum handled check_expectation(struct request *request, const struct append_args *event,
+                                      struct buf *error)
 {
-    if (!services->config->append.strict_versioning ||
-        (event->expect != EXPECT_ANY && event->expect != EXPECT_EXISTS))
-        return true;
-    const char *given = (event->given & OPTION_EXPECTED_VERSION) == 0 ? "is missing"
-                        : event->expect == EXPECT_ANY                 ? "is any"
-                                                                      : "is exists";
-    buf_printf(error, "EXPECTED_VERSION %s: expected empty or a number (append.strict_versioning)",
-               given);
-    return false;
+    if (!request->services->config->append.strict_versioning)
+        return HANDLED_LATER;
+    request->append.given_id |= has_id(event);
+    return policy_check_expectation(request, event, error);
 }
 
 static struct uuid event_id(struct services *services, const struct append_args *event,
@@ -422,6 +417,14 @@ void append_send(struct request *request, const struct append_demands *demands,
         .connection = append_writer(request),
         .drawn_after = request->append.given_id ? 0 : router_reached(services->router, bucket),
     };
+    struct msg_append_req *req = &request->call.msg.u.append_req;
+    if (policy_has_deferred(request)) {
+        req->flags |= APPEND_LOOKS_UP;
+        req->guards = req->conditions = req->acks = span_of(NULL, 0);
+    } else if (request->append.is_link) {
+        req->flags |= APPEND_CHAINED;
+        req->guards = chain_send(request, bucket);
+    }
     router_submit(services->router, bucket, &request->call);
 }
 
@@ -467,119 +470,6 @@ static void answer(struct request *request, const struct msg *reply)
         out->len = start;
         request_fail_reply(request, reply);
     }
-}
-
-/* --- replies --- */
-
-static bool answer_event(struct request *request, const struct msg_append_reply *reply)
-{
-    struct span sent = buf_span(&request->bytes), list = reply->events;
-    struct rec_new_event event;
-    struct rec_appended_event appended;
-    if (rec_next_new_event(&sent, &event) != ERR_OK ||
-        rec_next_appended_event(&list, &appended) != ERR_OK)
-        return false;
-    reply_append(request_out(request), request->proto,
-                 &(struct append_result){
-                     .event_id = event.event_id,
-                     .partition_key = request->append.partition_key,
-                     .partition = request->append.partition,
-                     .sequence = reply->first_sequence,
-                     .version = appended.version,
-                     .timestamp_ms = appended.timestamp_ms,
-                     .position = appended.position,
-                 });
-    return true;
-}
-
-static bool answer_events(struct request *request, const struct msg_append_reply *reply)
-{
-    struct buf *out = request_out(request);
-    struct span sent = buf_span(&request->bytes), list = reply->events;
-    struct rec_new_event event;
-    struct rec_appended_event appended;
-    reply_multi_append_head(out, request->proto, &request->append.partition_key,
-                            request->append.partition, reply->first_sequence,
-                            request->append.event_count);
-    for (uint64_t i = 0; i < request->append.event_count; i++) {
-        if (rec_next_new_event(&sent, &event) != ERR_OK ||
-            rec_next_appended_event(&list, &appended) != ERR_OK)
-            return false;
-        reply_multi_append_event(out, request->proto, &event.event_id, event.stream, &appended);
-    }
-    return true;
-}
-
-static bool answer_entry(struct request *request, const struct msg_append_reply *reply)
-{
-    struct span list = reply->events;
-    struct rec_appended_event appended;
-    if (rec_next_appended_event(&list, &appended) != ERR_OK)
-        return false;
-    reply_entry_id(request_out(request), appended.version);
-    return true;
-}
-
-void append_error(struct request *request, const struct command *command, const struct msg *reply)
-{
-    const struct msg_fail_reply *fail = &reply->u.fail_reply;
-    struct buf *error = &request->services->error;
-    struct span sent = buf_span(&request->bytes);
-    struct rec_new_event event = {0};
-    enum err err = reply->tag == TAG_fail_reply ? (enum err)fail->error : ERR_READ;
-    bool in_redis_words = (command->flags & COMMAND_EVENTS) == 0;
-    buf_clear(error, 4096);
-    for (uint64_t i = 0; i <= fail->event && err == ERR_WRONGVER; i++)
-        if (rec_next_new_event(&sent, &event) != ERR_OK)
-            err = ERR_READ;
-    if (err == ERR_WRONGVER && in_redis_words && request->exec == NULL &&
-        request->append.must_exist && (fail->length == 0 || event.expect == EXPECT_EXISTS)) {
-        resp_null(request_out(request), request->proto); /* XADD NOMKSTREAM */
-        return;
-    }
-    if (err == ERR_WRONGVER && in_redis_words) {
-        print_wrong_version(error, &event, fail->length);
-        if (request->append.several_keys) {
-            buf_printf(error, ", in stream ");
-            text_quote(error, event.stream);
-        }
-    } else if (err == ERR_TIMEOUT && in_redis_words) {
-        buf_printf(error,
-                   "outcome unknown, all or nothing is stored: with IDMP keys it is safe to retry");
-    } else if (err == ERR_TIMEOUT && rec_next_new_event(&sent, &event) == ERR_OK) {
-        char id[UUID_TEXT_LEN];
-        uuid_format(&event.event_id, id);
-        buf_printf(error, "outcome unknown, retry with EVENT_ID %.*s", UUID_TEXT_LEN, id);
-    } else if (err == ERR_INVALID && request->append.given_key && is_of_other_key(fail->text)) {
-        buf_append_span(error, fail->text);
-        buf_printf(error, ". {UUID}name means the stream `name` with that partition key; for a "
-                          "stream per UUID, put text before the braces, as in name{UUID}");
-    } else {
-        request_error_reply(request, reply);
-        return;
-    }
-    request_error(request, err_code(err), buf_span(error));
-}
-
-/* Buckets have no error number of its own for this refusal. */
-static bool is_of_other_key(struct span text)
-{
-    const struct span begin = span_str("partition key must be the same");
-    return text.len >= begin.len && memcmp(text.ptr, begin.ptr, begin.len) == 0;
-}
-
-static void print_wrong_version(struct buf *error, const struct rec_new_event *event,
-                                uint64_t length)
-{
-    if (event->expect == EXPECT_EXISTS || (event->must_exist != 0 && length == 0)) {
-        buf_printf(error, "the stream doesn't exist (NOMKSTREAM)");
-        return;
-    }
-    uint64_t wanted = event->expect == EXPECT_EMPTY ? 0 : event->expect_version + 1;
-    buf_printf(error, "The ID specified in XADD %s: the next one is %lu-1",
-               wanted < length ? "is equal or smaller than the target stream top item"
-                               : "leaves a gap",
-               length);
 }
 
 /* An id may be used only once in a transaction. Ids made here are random and never equal. The ids

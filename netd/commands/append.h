@@ -40,6 +40,12 @@ void append_send(struct request *request, const struct append_demands *demands,
 /* The answer has come to a request that is `writing`; is_new: its events were stored just now.
  * False: the client has left, and the request is gone. */
 bool append_end(struct request *request, bool is_new);
+
+/* --- append_replies.c --- */
+/* The `write` functions of struct request_append, for EAPPEND, EMAPPEND and XADD. */
+bool append_write_event(struct request *request, const struct msg_append_reply *reply);
+bool append_write_events(struct request *request, const struct msg_append_reply *reply);
+bool append_write_entry(struct request *request, const struct msg_append_reply *reply);
 /* Writes the error that says why the request's events weren't stored. command: the one that the
  * refused event belongs to. */
 void append_error(struct request *request, const struct command *command, const struct msg *reply);

@@ -292,6 +292,8 @@ bool args_append(struct args *args, struct append_args *ret_event)
         /* Only here: in EMAPPEND this word is the name of the next event's stream. */
         if (option == 0 && args->at->type == RESP_STRING && text_is(args->at->value, "TAGS"))
             option = OPTION_TAGS;
+        if (option == 0 && text_is(args->at->value, "CHAIN"))
+            option = OPTION_CHAIN;
         if (option == 0 && text_is(args->at->value, "COMMAND_HASH"))
             option = OPTION_COMMAND_HASH;
         if (option == 0 && follows_tags)
@@ -471,6 +473,10 @@ static bool append_option(struct args *args, struct append_args *event, enum app
                args_token(args, "idempotency key", 1, &event->token);
     case OPTION_COMMAND_HASH:
         return args_once(args, repeats, "command hash") && command_hash(args, event);
+    case OPTION_CHAIN:
+        return args_once(args, repeats, "chain") &&
+               args_u64(args, "CHAIN's id, a number", &event->link.chain) &&
+               args_u64(args, "the append's number in its CHAIN", &event->link.number);
     case OPTION_NAME:
     case OPTION_DELAY:
     case OPTION_DUE:

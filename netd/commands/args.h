@@ -36,6 +36,12 @@ enum append_option {
     OPTION_DELAY = 512, /* XADD's delay and due */
     OPTION_DUE = 1024,
     OPTION_COMMAND_HASH = 2048,
+    OPTION_CHAIN = 4096,
+};
+
+/* EAPPEND's CHAIN (chain.h). */
+struct chain_link {
+    uint64_t chain, number;
 };
 
 /* One event as the client gave it. */
@@ -51,6 +57,7 @@ struct append_args {
     uint64_t due_ms; /* with OPTION_DELAY: from now */
     struct command_record command; /* the one that it records; zeroed: none */
     struct span other_id;          /* as in new_event */
+    struct chain_link link;
     unsigned given; /* enum append_option bits */
     bool must_exist; /* NOMKSTREAM beside a version */
     bool is_placeholder; /* of `$deletions`: proto/deletion.h */

@@ -291,8 +291,7 @@ static bool xread_options(struct args *args, bool of_group, struct xread_args *x
             if (!args_integer(args, NULL, &xread->count))
                 return false;
         } else if (args->left > 1 && args_take_word(args, "BLOCK")) {
-            if (!args_integer(args, "timeout is not an integer or out of range",
-                              &xread->block_ms))
+            if (!args_integer(args, "timeout is not an integer or out of range", &xread->block_ms))
                 return false;
             if (xread->block_ms < 0)
                 return args_fail(args, "timeout is negative");
@@ -320,6 +319,9 @@ static bool xread_options(struct args *args, bool of_group, struct xread_args *x
                        "XREAD instead.",
                        5, (const char *)args->at[-1].value.ptr);
             return false;
+        } else if (args_take_word(args, "MAXCOUNT") || args_take_word(args, "MAXSIZE")) {
+            return args_fail(args, "syntax error: MAXCOUNT and MAXSIZE aren't supported: use "
+                                   "COUNT, which limits the entries of each stream");
         } else {
             return args_fail(args, "syntax error");
         }

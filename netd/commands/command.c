@@ -7,6 +7,7 @@
 #include "netd/commands/lookup.h"
 #include "netd/commands/mistakes.h"
 #include "netd/commands/order/ordered.h"
+#include "netd/commands/policy.h"
 #include "netd/resp/resp.h"
 
 /* Commands of a client that hasn't logged in; then it is closed. */
@@ -167,7 +168,6 @@ static enum handled queue(struct request *request, const struct resp_arg *argume
 {
     struct transaction *transaction = &request->replies->client->transaction;
     const struct command *command = request->command;
-    uint64_t bytes_max = request->services->config->append.max_transaction_bytes;
     const uint32_t count = args.left + 1;
     bool refused = transaction->refused;
     transaction->refused = true; /* until it is kept */
@@ -186,11 +186,9 @@ static enum handled queue(struct request *request, const struct resp_arg *argume
     }
     if (!refused)
         transaction_add(transaction, command, arguments, count);
-    if (transaction->bytes > bytes_max) {
-        buf_printf(args.error, "the transaction exceeds %lu bytes (append.max_transaction_bytes)",
-                   bytes_max);
+    transaction->has_ids |= request->append.given_id;
+    if (policy_check_queued(request, transaction, args.error) != HANDLED_LATER)
         return HANDLED_TOO_BIG;
-    }
     transaction->refused = refused;
     resp_simple_str(request_out(request), "QUEUED");
     return HANDLED_DONE;

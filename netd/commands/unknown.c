@@ -9,6 +9,9 @@
 
 static const char stays[] = "streams keep their names, and their versions only increase";
 static const char deletes[] = "XDEL, XTRIM and DEL delete in the streams of deletion.streams";
+static const char flushes[] =
+    "XDEL, XTRIM and DEL delete in the streams of deletion.streams. For a test, start an empty "
+    "node: the libraries have temporary_node";
 static const char expires[] =
     "streams don't expire: XCFGSET with MAXAGE, or deletion.rules, removes "
     "events by their age";
@@ -31,8 +34,8 @@ static const char values[] = "only streams are kept here: XADD appends an event,
 static const struct {
     const char *name, *advice;
 } known[] = {
-    {"FLUSHDB", deletes},
-    {"FLUSHALL", deletes},
+    {"FLUSHDB", flushes},
+    {"FLUSHALL", flushes},
     {"EXPIRE", expires},
     {"PEXPIRE", expires},
     {"EXPIREAT", expires},

@@ -71,6 +71,7 @@ static void go_on(struct tx *tx);
 static void send_prepare(struct tx *tx);
 static void on_prepared(struct coordinator_job *job, uint32_t index, const struct msg *reply);
 static void after_prepare(struct coordinator_job *job);
+static void look_up(struct tx *tx);
 static void on_committed(struct coordinator_job *job, uint32_t index, const struct msg *reply);
 static void after_commit(struct coordinator_job *job);
 static void on_outcome(struct coordinator_job *job, uint32_t index, const struct msg *reply);
@@ -122,7 +123,12 @@ struct coordinator_job *coordinator_submit(struct coordinator *coordinator,
                                .on_refusal = on_start_refused,
                                .on_end = begin_prepares};
     coordinator->stats.active++;
-    begin_try(tx);
+    if (request->only_looks_up) {
+        fail(tx, ERR_NOTFOUND, "these events aren't stored");
+        look_up(tx);
+    } else {
+        begin_try(tx);
+    }
     return &tx->job;
 }
 
@@ -217,13 +223,19 @@ static void after_prepare(struct coordinator_job *job)
     }
     /* A repeated transaction gets its first reply, whatever has changed since. So before a refusal
      * is reported, the commit key's part is looked up by its ids. */
-    const bool may_repeat = (tx->plan.commit_key->record.flags & APPEND_GIVEN_ID) != 0 &&
-                            err_class((enum err)tx->failure.error) == ERR_CLASS_NONE;
+    const enum err err = (enum err)tx->failure.error;
+    const bool lasts = err_class(err) == ERR_CLASS_NONE || err == ERR_FULL || err == ERR_READONLY;
+    const bool may_repeat = (tx->plan.commit_key->record.flags & APPEND_GIVEN_ID) != 0 && lasts;
     if (!may_repeat) {
         conclude(job);
         return;
     }
     abort_try(tx);
+    look_up(tx);
+}
+
+static void look_up(struct tx *tx)
+{
     begin_round(tx, (struct job_round){.on_answer = on_token, .on_end = conclude});
     send_part(tx, tx->plan.commit_key, true);
 }

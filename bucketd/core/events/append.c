@@ -19,7 +19,8 @@ static bool answer_duplicate(struct events *events, uint32_t link,
                              const struct msg_append_req *req);
 static enum err store(struct appends *appends, uint32_t link, const struct msg_append_req *req);
 static void fail_order(struct events *events, uint32_t link, const struct msg_append_req *req);
-static void reply_appended(struct events *events, uint32_t link, struct msg_append_reply *reply);
+static void reply_appended(struct events *events, uint32_t link, const struct msg_append_req *req,
+                           struct msg_append_reply *reply);
 
 static void resume(void *ctx)
 {
@@ -213,9 +214,11 @@ static bool may_be_stored(struct appends *appends, uint32_t link, const struct m
         only_check(appends, link, req);
         return false;
     }
-    if (!checks_validate(appends->writer, link, req))
+    if (!checks_form(events, link, req))
         return false;
     if (duplicates_are_possible(events, req) && answer_duplicate(events, link, req))
+        return false;
+    if (!checks_limits(appends->writer, link, req))
         return false;
     if (waiters_are_possible(appends->transactions) &&
         !waiters_admit(appends->transactions, link, req))
@@ -269,7 +272,7 @@ static bool answer_duplicate(struct events *events, uint32_t link, const struct 
                                      .duplicate = true};
     if (req->events_in_all != 0)
         reply.transaction_id = found.transaction_id;
-    reply_appended(events, link, &reply);
+    reply_appended(events, link, req, &reply);
     return true;
 }
 
@@ -283,7 +286,7 @@ static enum err store(struct appends *appends, uint32_t link, const struct msg_a
         store_find_room(events, link, req, wal_entry_bound(events->append.events, count), 0);
     if (err == ERR_OK)
         reply_appended(
-            events, link,
+            events, link, req,
             &(struct msg_append_reply){.req_id = req->req_id,
                                        .first_sequence = store_events(appends->writer, req),
                                        .count = count});
@@ -296,8 +299,11 @@ static void fail_order(struct events *events, uint32_t link, const struct msg_ap
                  "append %lu of epoch %lu isn't the next one", req->number, req->epoch);
 }
 
-static void reply_appended(struct events *events, uint32_t link, struct msg_append_reply *reply)
+static void reply_appended(struct events *events, uint32_t link, const struct msg_append_req *req,
+                           struct msg_append_reply *reply)
 {
+    if ((req->flags & APPEND_CHAINED) != 0)
+        order_chain_advance(&events->order, req);
     reply->events = store_pack_events(events, (uint32_t)reply->count);
     reply->deleted = events->append.deleted;
     reply->entry = events->append.entry;

@@ -59,6 +59,36 @@ bool order_is_broken(const struct order *order, const struct msg_append_req *req
            (req->epoch < origin->epoch || (req->epoch == origin->epoch && origin->broken));
 }
 
+/* Returns the chain's place in the ring, or ORDER_CHAINS_MAX. */
+static uint32_t find_chain(const struct order *order, const struct uuid *token)
+{
+    for (uint32_t age = 0; age < ORDER_CHAINS_MAX; age++) {
+        const uint32_t at = (order->newest_chain + ORDER_CHAINS_MAX - age) % ORDER_CHAINS_MAX;
+        if (uuid_equal(&order->chains[at].token, token))
+            return at;
+    }
+    return ORDER_CHAINS_MAX;
+}
+
+bool order_chain_holds(const struct order *order, const struct rec_guard *guard)
+{
+    const uint32_t at = find_chain(order, &guard->event_id);
+    return guard->length == (at < ORDER_CHAINS_MAX ? order->chains[at].stored : 0);
+}
+
+/* A duplicate is recognised before its guard is checked, so it may be out of turn. */
+void order_chain_advance(struct order *order, const struct msg_append_req *req)
+{
+    struct span guards = req->guards;
+    struct rec_guard guard;
+    if (rec_next_guard(&guards, &guard) != ERR_OK || !order_chain_holds(order, &guard))
+        return;
+    uint32_t at = find_chain(order, &guard.event_id);
+    if (at == ORDER_CHAINS_MAX)
+        at = order->newest_chain = (order->newest_chain + 1) % ORDER_CHAINS_MAX;
+    order->chains[at] = (struct chain_count){.token = guard.event_id, .stored = guard.length + 1};
+}
+
 void order_forget(struct order *order)
 {
     free(order->origins);

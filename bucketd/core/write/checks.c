@@ -1,9 +1,10 @@
 /* Validates an append for one partition key, and runs its checks in order. Each key of a two-phase
  * commit's prepare is checked in the same way.
  *
- * 1. checks_validate unpacks the events into the scratch memory. It rejects what is malformed or
- *    too large, without looking at stored data. Requests come from another process, so nothing in
- *    them is asserted.
+ * 1. checks_form unpacks the events into the scratch memory. It rejects what is malformed, without
+ *    looking at stored data. Requests come from another process, so nothing in them is asserted.
+ *    checks_limits rejects what is too large. A retry may have been stored under higher limits, so
+ *    an append is looked for between these two. The coordinator does that for a refused prepare.
  * 2. checks_conditions compares the request with the end of the log: guards (expected states of
  *    streams), conditions (queries that must find nothing new), the limit of timers for scheduled
  *    events, acknowledgements for consumer groups, expected versions, and last what a deletion
@@ -20,7 +21,7 @@
 
 static const char *request_problem(const struct events *events, const struct msg_append_req *req);
 static const char *event_problem(const struct msg_append_req *req,
-                                 const struct rec_new_event *event, uint64_t event_bytes_max);
+                                 const struct rec_new_event *event);
 static const char *tags_problem(struct span tags, uint32_t *tags_in_all);
 static bool schedules_fit(struct writer *writer, uint32_t link, const struct msg_append_req *req);
 static bool repeats_an_id(struct append_scratch *scratch, uint32_t count);
@@ -29,22 +30,37 @@ static void reserve_scratch(struct append_scratch *scratch, uint32_t count);
 
 bool checks_validate(struct writer *writer, uint32_t link, const struct msg_append_req *req)
 {
-    struct events *events = writer->events;
-    if (query_partition(events, link, req->req_id, req->partition) == NULL)
-        return false;
-    /* A mere lookup may be for events that were stored under higher limits. */
-    const bool looks_up = (req->flags & APPEND_LOOKS_UP) != 0;
-    const char *problem =
-        checks_unpack(events, req, looks_up ? UINT64_MAX : writer->event_bytes_max);
-    if (problem != NULL) {
-        request_fail(events->env, link, req->req_id, ERR_INVALID, "%s", problem);
-        return false;
-    }
-    return looks_up || checks_size(writer, link, req->req_id, events->append.bytes);
+    return checks_form(writer->events, link, req) && checks_limits(writer, link, req);
 }
 
-const char *checks_unpack(struct events *events, const struct msg_append_req *req,
-                          uint64_t event_bytes_max)
+bool checks_form(struct events *events, uint32_t link, const struct msg_append_req *req)
+{
+    if (query_partition(events, link, req->req_id, req->partition) == NULL)
+        return false;
+    const char *problem = checks_unpack(events, req);
+    if (problem != NULL)
+        request_fail(events->env, link, req->req_id, ERR_INVALID, "%s", problem);
+    return problem == NULL;
+}
+
+bool checks_limits(struct writer *writer, uint32_t link, const struct msg_append_req *req)
+{
+    const struct append_scratch *scratch = &writer->events->append;
+    if ((req->flags & APPEND_LOOKS_UP) != 0)
+        return true;
+    for (uint32_t i = 0; scratch->bytes > writer->event_bytes_max && i < req->count; i++) {
+        const struct rec_new_event *event = &scratch->records[i];
+        if (event->metadata.len + event->payload.len + event->tags.len > writer->event_bytes_max) {
+            request_fail(writer->events->env, link, req->req_id, ERR_INVALID,
+                         "%smetadata and payload are larger than append.max_event_bytes",
+                         event->tags.len > 0 ? "tags, " : "");
+            return false;
+        }
+    }
+    return checks_size(writer, link, req->req_id, scratch->bytes);
+}
+
+const char *checks_unpack(struct events *events, const struct msg_append_req *req)
 {
     struct append_scratch *scratch = &events->append;
     struct span list = req->events;
@@ -58,7 +74,7 @@ const char *checks_unpack(struct events *events, const struct msg_append_req *re
         struct rec_new_event *event = &scratch->records[i];
         if (rec_next_new_event(&list, event) != ERR_OK)
             return "fewer events than the transaction says";
-        problem = event_problem(req, event, event_bytes_max);
+        problem = event_problem(req, event);
         if (problem == NULL && event->extensions.len > 0) {
             scratch->schedules += extensions_have_schedule(event->extensions);
             if (!extensions_are_content(event->extensions) ||
@@ -175,17 +191,13 @@ static const char *request_problem(const struct events *events, const struct msg
 }
 
 static const char *event_problem(const struct msg_append_req *req,
-                                 const struct rec_new_event *event, uint64_t event_bytes_max)
+                                 const struct rec_new_event *event)
 {
     _Static_assert(STREAM_ID_LEN_MAX == 255 && EVENT_NAME_LEN_MAX == 255, "the texts name them");
     if (event->stream.len < 1 || event->stream.len > STREAM_ID_LEN_MAX)
         return "stream id must be between 1 and 255 characters in length";
     if (event->name.len > EVENT_NAME_LEN_MAX)
         return "event name must be at most 255 bytes";
-    if (event->metadata.len + event->payload.len + event->tags.len > event_bytes_max)
-        return event->tags.len > 0
-                   ? "tags, metadata and payload are larger than append.max_event_bytes"
-                   : "metadata and payload are larger than append.max_event_bytes";
     if (event->timestamp_ms > UINT64_MAX / NS_PER_MS)
         return "invalid timestamp format: expected milliseconds, got nanoseconds";
     if (event->expect > EXPECT_VERSION)

@@ -9,6 +9,7 @@
  *   removes content without changing any version. In doubt, this one fails.
  * - GUARD_COMMAND: no other request has recorded the command, a client's id for one ECOMMIT.
  *   Otherwise the result is ERR_REPEAT.
+ * - GUARD_CHAIN: the earlier appends of the client's chain are stored (../events/order.h).
  *
  * The first guard that fails refuses the whole transaction. The refusal waits for a proof that this
  * replica still leads, because a newer leader's log could satisfy the guard. */
@@ -26,9 +27,8 @@ bool guards_check(struct events *events, uint32_t link, const struct msg_append_
     struct span list = req->guards;
     while (list.len > 0) {
         struct rec_guard guard;
-        if (rec_next_guard(&list, &guard) != ERR_OK || guard.kind > GUARD_COMMAND) {
-            request_fail(events->env, link, req->req_id, ERR_INVALID,
-                         "the list of guards is malformed");
+        if (rec_next_guard(&list, &guard) != ERR_OK || guard.kind > GUARD_CHAIN) {
+            request_fail(events->env, link, req->req_id, ERR_INVALID, GUARDS_MALFORMED);
             return false;
         }
         struct msg_fail_reply refusal = {.req_id = req->req_id, .label = guard.label};
@@ -47,6 +47,8 @@ static enum err judge(struct events *events, const struct msg_append_req *req,
 {
     if (guard->kind == GUARD_COMMAND)
         return duplicates_find_command(events, guard, &refusal->position);
+    if (guard->kind == GUARD_CHAIN)
+        return order_chain_holds(&events->order, guard) ? ERR_OK : ERR_CHANGED;
     if (guard->kind == GUARD_INTACT || guard->kind == GUARD_KEY_INTACT)
         return is_intact(events, req, guard) ? ERR_OK : ERR_CHANGED;
     struct stream_ends ends;
@@ -87,7 +89,7 @@ static void refuse(struct events *events, uint32_t link, const struct msg_append
                      "can't read the stream's version: stored data is corrupt");
         return;
     }
-    events->counts.conflicts += err == ERR_CHANGED;
+    events->counts.conflicts += err == ERR_CHANGED && (req->flags & APPEND_CHAINED) == 0;
     refusal->text = span_str(err_text(err));
     /* A label tells the client which guard has failed. netd, the process that serves it, takes a
      * watermark in a refusal without a label for the sign of a failed condition. */

@@ -21,6 +21,7 @@
 #include "common/partition_map.h"
 #include "netd/commands/append.h"
 #include "netd/commands/lookup.h"
+#include "netd/commands/policy.h"
 
 static void on_appended(struct exec *exec, enum exec_outcome outcome);
 static void on_refused(struct exec *exec, const struct msg *reply);
@@ -248,6 +249,8 @@ static void write_failure(struct commit *commit)
 {
     struct msg_fail_reply *failure = &commit->failure;
     struct buf *text = &commit->failure_text;
+    if (policy_write_refusal(commit->exec.request, failure))
+        return;
     if (failure->error == ERR_CHANGED &&
         failure->label - 1 < BUF_COUNT(struct commit_guard, &commit->guards)) {
         text->len = 0;

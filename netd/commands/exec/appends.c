@@ -18,6 +18,7 @@
 #include "common/data_format.h"
 #include "netd/commands/append.h"
 #include "netd/commands/exec/exec.h"
+#include "netd/commands/policy.h"
 
 static enum handled prepare_append(struct exec *exec, const struct queued *queued,
                                    struct buf *error);
@@ -56,6 +57,8 @@ enum handled exec_appends_prepare(struct exec *exec, struct buf *error)
         if (queued->command->class == CLASS_APPEND)
             handled = prepare_append(exec, queued, error);
     }
+    if (handled == HANDLED_LATER)
+        handled = policy_check_queued(request, &exec->transaction, error);
     if (handled == HANDLED_LATER)
         handled = exec_conditions_prepare(exec, error);
     if (handled != HANDLED_LATER || exec->append_count == 0)
@@ -230,6 +233,7 @@ static void submit(struct exec *exec)
             .request_id = exec->request_id,
             .connection = append_writer(request),
             .deadline_ms = services_now_ms(services) + services->config->network.request_timeout_ms,
+            .only_looks_up = policy_has_deferred(request),
             .ctx = exec,
             .done = on_outcome,
             .is_unwanted = is_unwanted,

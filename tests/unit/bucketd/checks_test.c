@@ -189,6 +189,58 @@ START_TEST(all_fields_and_all_keys_count_for_the_size_of_a_transaction)
 }
 END_TEST
 
+/* The leader may have lower limits than the netd that has sent the repeat. */
+START_TEST(a_repeat_is_found_under_lower_limits)
+{
+    const struct rec_new_event large = {.event_id = event_of(1), .payload = letters(200)};
+    CHECK_TAG(run, send_one(large), append_reply);
+    *(_i == 0 ? &run->config.event_bytes_max : &run->config.transaction_bytes_max) = 100;
+    run_restart(run);
+    ck_assert(answer(run, send_one(large)).u.append_reply.duplicate);
+    CHECK_FAILS(run, send_one(EVENT(.payload = letters(200))), _i == 0 ? ERR_INVALID : ERR_MAXSIZE);
+}
+END_TEST
+
+/* Sends the event as this link of a chain. */
+static uint64_t send_link(uint32_t chain, uint64_t number, struct rec_new_event event)
+{
+    list.len = 0;
+    rec_pack_guard(&list, &(struct rec_guard){
+                              .kind = GUARD_CHAIN, .length = number, .event_id = event_of(chain)});
+    add(event);
+    return send_added(REQUEST(.flags = APPEND_CHAINED, .guards = buf_span(&list)));
+}
+
+START_TEST(a_chain_stops_at_its_first_refusal)
+{
+    const struct rec_new_event first = {.event_id = event_of(1)};
+    const struct rec_new_event other = {.event_id = event_of(1), .payload = letters(1)};
+    CHECK_TAG(run, send_link(1, 0, first), append_reply);
+    CHECK_TAG(run, send_link(2, 0, EVENT(.name = letters(1))), append_reply);
+    CHECK_FAILS(run, send_link(1, 1, EVENT(.expect = EXPECT_EMPTY)), ERR_WRONGVER);
+    CHECK_FAILS(run, send_link(1, 2, EVENT(.name = letters(1))), ERR_CHANGED);
+    /* A duplicate gets its reply, but doesn't mend the chain. */
+    CHECK_TAG(run, send_link(1, 3, first), append_reply);
+    CHECK_FAILS(run, send_link(1, 4, EVENT(.name = letters(1))), ERR_CHANGED);
+    /* In its turn it counts as stored, unless its content differs. */
+    CHECK_TAG(run, send_link(2, 1, first), append_reply);
+    CHECK_TAG(run, send_link(2, 2, EVENT(.name = letters(1))), append_reply);
+    CHECK_FAILS(run, send_link(2, 3, other), ERR_EXISTS);
+    CHECK_FAILS(run, send_link(2, 4, EVENT(.name = letters(1))), ERR_CHANGED);
+}
+END_TEST
+
+START_TEST(a_forgotten_chain_stops)
+{
+    for (uint32_t chain = 1; chain <= ORDER_CHAINS_MAX + 1; chain++)
+        CHECK_TAG(run, send_link(chain, 0, EVENT(.name = letters(1))), append_reply);
+    CHECK_FAILS(run, send_link(1, 1, EVENT(.name = letters(1))), ERR_CHANGED);
+    CHECK_TAG(run, send_link(2, 1, EVENT(.name = letters(1))), append_reply);
+    run_restart(run);
+    CHECK_FAILS(run, send_link(2, 2, EVENT(.name = letters(1))), ERR_CHANGED);
+}
+END_TEST
+
 START_TEST(a_transaction_has_at_most_100000_tags)
 {
     for (unsigned i = 0; i < 1000; i++)
@@ -348,7 +400,7 @@ START_TEST(a_token_holds_from_the_last_erasure_to_the_end_of_the_log)
                       3);
     ck_assert_uint_eq(answer(run, GUARD(.kind = GUARD_EMPTY)).u.fail_reply.watermark, 0);
     ck_assert_uint_eq(answer(run, GUARD(.kind = GUARD_EMPTY)).u.fail_reply.length, 2);
-    CHECK_FAILS(run, GUARD(.kind = GUARD_COMMAND + 1), ERR_INVALID);
+    CHECK_FAILS(run, GUARD(.kind = GUARD_CHAIN + 1), ERR_INVALID);
 }
 END_TEST
 
@@ -493,6 +545,9 @@ int main(void)
     tcase_add_test(tcase, an_event_is_stored_at_each_limit_and_refused_beyond_it);
     tcase_add_test(tcase, a_request_must_agree_with_its_events);
     tcase_add_test(tcase, all_fields_and_all_keys_count_for_the_size_of_a_transaction);
+    tcase_add_loop_test(tcase, a_repeat_is_found_under_lower_limits, 0, 2);
+    tcase_add_test(tcase, a_chain_stops_at_its_first_refusal);
+    tcase_add_test(tcase, a_forgotten_chain_stops);
     tcase_add_test(tcase, a_transaction_has_at_most_100000_tags);
     tcase_add_test(tcase, only_a_new_schedule_needs_a_free_timer);
     tcase_add_test(tcase, each_number_of_a_prepare_has_its_range);
