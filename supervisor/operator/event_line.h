@@ -44,3 +44,6 @@ struct event_memory {
 bool event_line_parse(struct span line, struct event_memory *memory, struct event_line *ret_event,
                       struct buf *error);
 void event_memory_release(struct event_memory *memory);
+bool event_line_is_blank(struct span line);
+/* False: no event's line has this start, and *error says why. */
+bool event_line_may_begin(struct span start, struct buf *error);

@@ -132,7 +132,7 @@ static enum err find_part(struct transactions *transactions, const struct hold *
     struct events *events = transactions->events;
     const uint64_t own_from_idx = transactions->own_from_idx;
     if (commit_partition(&events->partitions, part->partition) == NULL ||
-        checks_unpack(events, part, UINT64_MAX) != NULL)
+        checks_unpack(events, part) != NULL)
         return ERR_READ;
     if (own_from_idx != 0 && hold->idx >= own_from_idx)
         return ERR_NOTFOUND;

@@ -143,8 +143,7 @@ static enum err prepare_copy(struct writer *writer, const struct schedule_timer 
                                 .events = buf_span(&writer->copy),
                                 .proposal = time_ms * POSITIONS_PER_MS};
     events->append.waits = false;
-    if (checks_unpack(events, ret_req, UINT64_MAX) != NULL ||
-        !versions_give(events, PAGER_NO_LINK, ret_req))
+    if (checks_unpack(events, ret_req) != NULL || !versions_give(events, PAGER_NO_LINK, ret_req))
         return events->append.waits ? ERR_AGAIN : ERR_CORRUPT;
     const bool follows = events->append.events[0].version == event.version + 1;
     return follows ? ERR_OK : ERR_CORRUPT;

@@ -1,10 +1,10 @@
 /* The leader's write path. It stores three kinds of events: those of appends, a participant's
  * writes in a committed transaction, and the bucket's *own writes*, which no client has asked for.
  *
- * An append passes checks_validate, duplicates_find, checks_conditions, store_find_room and
- * store_events, in this order (events/append.c). The checks see the whole log, committed or not,
- * and leave their findings in the append's scratch memory (events/scratch.h). They write nothing to
- * the log, so a check that must wait for the disk is simply repeated.
+ * An append passes checks_form, duplicates_find, checks_limits, checks_conditions, store_find_room
+ * and store_events, in this order (events/append.c). The checks see the whole log, committed or
+ * not, and leave their findings in the append's scratch memory (events/scratch.h). They write
+ * nothing to the log, so a check that must wait for the disk is simply repeated.
  *
  *   checks.c      validates a request, and runs its checks in order
  *   duplicates.c  recognises events that are stored already
@@ -146,12 +146,14 @@ uint64_t store_own_id(const struct own_write *write);
 #define OWN_RULE_RETRY_MS 60000U
 
 /* --- checks.c: false means that the request has failed, or waits for the disk --- */
-/* Unpacks the events into the scratch, and checks all that doesn't depend on stored data. */
+/* Unpacks the events into the scratch, and checks all that depends on neither data nor settings. */
+bool checks_form(struct events *events, uint32_t link, const struct msg_append_req *req);
+/* Does the same without a reply. Returns what is wrong, or NULL. */
+const char *checks_unpack(struct events *events, const struct msg_append_req *req);
+/* Checks the sizes of the scratch's events, unless the request only looks them up. */
+bool checks_limits(struct writer *writer, uint32_t link, const struct msg_append_req *req);
+/* Runs checks_form and checks_limits. */
 bool checks_validate(struct writer *writer, uint32_t link, const struct msg_append_req *req);
-/* Does the same without a reply, and without the limit on a transaction's size. Returns what is
- * wrong, or NULL. */
-const char *checks_unpack(struct events *events, const struct msg_append_req *req,
-                          uint64_t event_bytes_max);
 bool checks_size(struct writer *writer, uint32_t link, uint64_t req_id, uint64_t bytes);
 /* Checks all that one partition key's request expects of stored data, even if it has no events, and
  * assigns the events' versions. */

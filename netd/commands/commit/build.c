@@ -21,6 +21,7 @@
 #include "common/name_hash.h"
 #include "netd/commands/append.h"
 #include "netd/commands/commit/commit.h"
+#include "netd/commands/policy.h"
 #include "proto/request_ids.h"
 
 /* No IDEMPOTENCY_KEY gets this index, so none has the id of a command. */
@@ -152,12 +153,15 @@ static enum handled add_event(struct build *build, struct append_args *event)
         if (build->parser.is_compat && request_ids_older_event(&of, number, &other_id))
             event->other_id = span_of(other_id.bytes, sizeof other_id);
     }
+    const bool had_deferred = policy_has_deferred(exec->request);
     exec_append_begin(exec, exec->request->command);
     const enum handled handled = append_add(exec->request, event, build->args->error);
     exec_append_end(exec);
     event->other_id = (struct span){0};
     if (handled != HANDLED_LATER)
         commit_name_clause(build->args->error, CLAUSE_EVENT, number);
+    else if (!had_deferred && policy_has_deferred(exec->request))
+        commit_name_clause(&exec->request->note, CLAUSE_EVENT, number);
     return handled;
 }
 

@@ -56,18 +56,18 @@ def test_metrics(shop: Node) -> None:
 
 @pytest.mark.slow
 def test_append(node: Node, name: str) -> None:
-    """Lines are pipelined, so line 4 is stored although line 3, which demands version 9, is refused."""
+    """Line 3 demands version 9, and is refused. Line 4 is in the same pipeline, but isn't stored."""
     good = '{"name":"Made"}\n'
     assert run(node, "append", name, lines=good * 2) == [{"stored": 2}]
     [told] = run(node, "append", name, lines=good * 2 + '{"name":"Lost","version":9}\n' + good, status=1)
     assert told.pop("error").startswith("WRONGVER")
     assert told == {
-        "stored": 3,
+        "stored": 2,
         "line": 3,
-        "stored_lines": [[1, 2], [4, 4]],
+        "stored_lines": [[1, 2]],
         "refused_lines": [[3, 3]],
         "perhaps_stored_lines": [],
-        "last_sent_line": 4,
+        "last_sent_line": 3,
     }
     [told] = run(node, "append", name, lines="no JSON\n", status=1)
     assert (told["stored"], told["line"], told["stored_lines"], told["last_sent_line"]) == (0, 1, [], 0)

@@ -1,0 +1,334 @@
+/* Turns lines into EAPPENDs, and sends them in rounds until each is stored or one has failed. */
+#include "supervisor/operator/append_batch.h"
+
+#include <stdio.h>
+#include <sys/random.h>
+
+#include "common/assert.h"
+#include "common/clock.h"
+#include "common/limits.h"
+#include "common/utf8.h"
+#include "proto/key.h"
+
+#define BATCH_BYTES_MAX (16U << 20)
+/* Without chains, an import that takes so many rounds is told why it is slow. */
+#define SLOW_ROUNDS 1000U
+
+struct round {
+    struct batch_line *lines[BATCH_LINES_MAX];
+    unsigned count;
+};
+
+static struct packed_command pack_command(const struct event_line *event, const struct uuid *key,
+                                          struct buf *out);
+static bool is_event_id(struct span text, const struct uuid *key);
+static bool plan_round(struct append_batch *batch, unsigned *first, struct round *round);
+static bool has_partition(const struct round *round, uint32_t partition);
+static bool run_round(struct append_batch *batch, const struct round *round);
+static void add_to_pipeline(struct append_batch *batch, const struct packed_command *command,
+                            unsigned more_arguments);
+static bool find_old_form(struct append_batch *batch, struct batch_line *line);
+static bool exchange(struct append_batch *batch, uint64_t number, struct span *ret_reply);
+static bool reconnect(struct append_batch *batch, uint64_t number);
+static void take_reply(struct append_batch *batch, struct batch_line *line, bool is_first,
+                       struct span reply);
+static bool is_unknown(const struct batch_line *line, struct span text);
+
+static bool begins_with(struct span text, const char *start)
+{
+    return text.len >= strlen(start) && memcmp(text.ptr, start, strlen(start)) == 0;
+}
+
+static bool contains(struct span text, const char *part)
+{
+    return memmem(text.ptr, text.len, part, strlen(part)) != NULL;
+}
+
+bool append_batch_open(struct append_batch *batch, const struct options *options)
+{
+    if (!connection_open(options, &batch->connection))
+        return false;
+    placeholders_init(&batch->placeholders, batch->connection.partition_count);
+    batch->window = BATCH_LINES_MAX;
+    return true;
+}
+
+void append_batch_close(struct append_batch *batch)
+{
+    placeholders_release(&batch->placeholders);
+    connection_close(&batch->connection);
+    buf_release(&batch->commands);
+    buf_release(&batch->pipeline);
+    buf_release(&batch->error);
+}
+
+bool append_batch_add(struct append_batch *batch, const struct batch_entry *entry)
+{
+    const struct event_line *event = entry->event;
+    const struct uuid key = key_parse(event->stream, PARTITION_COUNT_MAX).partition_key;
+    struct batch_line *line = &batch->lines[batch->count++];
+    *line = (struct batch_line){
+        .number = entry->number,
+        .command = pack_command(event, &key, &batch->commands),
+        .partition = (uint32_t)(uuid_hash(&key) % max_u64(batch->connection.partition_count, 1)),
+        .is_deletion = entry->is_deletion,
+        .outcome = LINE_PENDING,
+    };
+    if (entry->old_form != NULL)
+        line->old_form = pack_command(entry->old_form, &key, &batch->commands);
+    const bool is_full = batch->count == BATCH_LINES_MAX || batch->commands.len > BATCH_BYTES_MAX;
+    return !is_full || append_batch_send(batch);
+}
+
+bool append_batch_send(struct append_batch *batch)
+{
+    struct round round;
+    unsigned first = 0;
+    if (batch->error.len > 0)
+        return false;
+    while (plan_round(batch, &first, &round) && run_round(batch, &round)) {
+        if (batch->lacks_chains && batch->rounds == SLOW_ROUNDS)
+            (void)fprintf(stderr, "sierradb: note: a node is of an older version, so only a few "
+                                  "lines are sent at a time. Upgrade it for a faster import\n");
+    }
+    if (batch->error.len > 0)
+        return false;
+    for (unsigned i = 0; i < batch->count; i++)
+        batch->stored += batch->lines[i].outcome == LINE_STORED;
+    if (batch->count > 0)
+        batch->stored_to = batch->lines[batch->count - 1].number;
+    batch->count = 0;
+    buf_clear(&batch->commands, BATCH_BYTES_MAX);
+    return true;
+}
+
+bool append_batch_ask(struct append_batch *batch, uint64_t number, const struct span words[],
+                      size_t count, struct span *ret_reply)
+{
+    batch->pipeline.len = 0;
+    resp_command(&batch->pipeline, words, count);
+    return exchange(batch, number, ret_reply);
+}
+
+void append_batch_fail(struct append_batch *batch, uint64_t number, struct span why)
+{
+    if (batch->error.len > 0 && batch->error_line <= number)
+        return;
+    batch->error.len = 0;
+    utf8_put_visible(&batch->error, why); /* It may name streams. */
+    batch->error_line = number;
+}
+
+bool append_batch_is_copy(const struct event_line *event)
+{
+    const struct uuid key = key_parse(event->stream, PARTITION_COUNT_MAX).partition_key;
+    return is_event_id(event->id, &key);
+}
+
+/* --- commands --- */
+
+static struct packed_command pack_command(const struct event_line *event, const struct uuid *key,
+                                          struct buf *out)
+{
+    char id[UUID_TEXT_LEN];
+    char expected[24];
+    char timestamp[24];
+    struct {
+        const char *name;
+        struct span value;
+    } options[] = {{"EVENT_ID", event->id},
+                   {"EXPECTED_VERSION", {0}},
+                   {"TIMESTAMP", {0}},
+                   {"PAYLOAD", event->payload},
+                   {"METADATA", event->metadata},
+                   {"TAGS", event->tags},
+                   {"COMMAND_HASH", event->command_hash}};
+    if (event->id.len == 0) {
+        uint8_t random[16];
+        ASSERT(getrandom(random, sizeof random, 0) == sizeof random);
+        const struct uuid made = uuid_event_id(clock_wall_ms(), uuid_hash(key), random);
+        uuid_format(&made, id);
+        options[0].value = span_of(id, sizeof id);
+    } else if (!is_event_id(event->id, key)) {
+        options[0].name = "IDEMPOTENCY_KEY";
+    }
+    if (event->version != EVENT_NOT_GIVEN) {
+        (void)snprintf(expected, sizeof expected, "%lu", event->version - 1);
+        options[1].value = span_str(event->version == 0 ? "empty" : expected);
+    }
+    if (event->timestamp_ms != EVENT_NOT_GIVEN) {
+        (void)snprintf(timestamp, sizeof timestamp, "%lu", event->timestamp_ms);
+        options[2].value = span_str(timestamp);
+    }
+    struct packed_command command = {.at = out->len, .count = 3};
+    resp_command_add(out, span_str("EAPPEND"));
+    resp_command_add(out, event->stream);
+    resp_command_add(out, event->name);
+    for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
+        if (options[i].value.len == 0)
+            continue;
+        resp_command_add(out, span_str(options[i].name));
+        resp_command_add(out, options[i].value);
+        command.count += 2;
+    }
+    command.len = out->len - command.at;
+    return command;
+}
+
+/* An id of this store carries 16 bits of its stream's partition key. Any other text is an
+ * idempotency key, from which the node derives an id. */
+static bool is_event_id(struct span text, const struct uuid *key)
+{
+    struct uuid id;
+    return uuid_parse(text, &id) && uuid_hash(&id) == uuid_hash(key);
+}
+
+/* --- rounds --- */
+
+/* Takes the next pending lines, but none after a line that has failed. No line before *first is
+ * pending. Returns false if none is left. */
+static bool plan_round(struct append_batch *batch, unsigned *first, struct round *round)
+{
+    round->count = 0;
+    while (*first < batch->count && batch->lines[*first].outcome != LINE_PENDING)
+        ++*first;
+    for (unsigned i = *first; i < batch->count && round->count < batch->window; i++) {
+        struct batch_line *line = &batch->lines[i];
+        if (line->outcome != LINE_PENDING)
+            continue;
+        if ((batch->error.len > 0 && line->number >= batch->error_line) ||
+            (batch->lacks_chains && has_partition(round, line->partition)))
+            break;
+        round->lines[round->count++] = line;
+    }
+    return round->count > 0;
+}
+
+static bool has_partition(const struct round *round, uint32_t partition)
+{
+    for (unsigned i = 0; i < round->count; i++) {
+        if (round->lines[i]->partition == partition)
+            return true;
+    }
+    return false;
+}
+
+/* Returns false if the node is gone. The window follows the number of lines that get through, so
+ * that many breaks of the chain don't send a whole batch again for each. */
+static bool run_round(struct append_batch *batch, const struct round *round)
+{
+    struct resp_client *client = &batch->connection.client;
+    char chain[24];
+    char link[24];
+    struct span reply;
+    unsigned answered = 0;
+    unsigned pending = 0;
+    (void)snprintf(chain, sizeof chain, "%lu", ++batch->rounds);
+    buf_clear(&batch->pipeline, BATCH_BYTES_MAX);
+    for (unsigned i = 0; i < round->count; i++) {
+        add_to_pipeline(batch, &round->lines[i]->command, batch->lacks_chains ? 0 : 3);
+        if (batch->lacks_chains)
+            continue;
+        (void)snprintf(link, sizeof link, "%u", i);
+        resp_command_add(&batch->pipeline, span_str("CHAIN"));
+        resp_command_add(&batch->pipeline, span_str(chain));
+        resp_command_add(&batch->pipeline, span_str(link));
+    }
+    const bool is_sent = resp_client_send(client, buf_span(&batch->pipeline));
+    for (; is_sent && answered < round->count && resp_client_read(client, &reply) == ERR_OK;
+         answered++)
+        take_reply(batch, round->lines[answered], answered == 0, reply);
+    for (unsigned i = answered; i < round->count; i++)
+        round->lines[i]->may_be_stored = true;
+    if (answered < round->count && !reconnect(batch, round->lines[answered]->number))
+        return false;
+    for (unsigned i = 0; i < round->count; i++) {
+        if (round->lines[i]->outcome == LINE_EXISTS && !find_old_form(batch, round->lines[i]))
+            return false;
+        pending += round->lines[i]->outcome == LINE_PENDING;
+    }
+    const unsigned through = pending > 0 ? round->count - pending : batch->window;
+    batch->window = (unsigned)min_u64((2 * (uint64_t)through) + 1, BATCH_LINES_MAX);
+    return true;
+}
+
+static void add_to_pipeline(struct append_batch *batch, const struct packed_command *command,
+                            unsigned more_arguments)
+{
+    resp_command_head(&batch->pipeline, command->count + more_arguments);
+    buf_append(&batch->pipeline, batch->commands.ptr + command->at, command->len);
+}
+
+/* The line's id is stored, so this command stores nothing. Returns false if the node is gone. */
+static bool find_old_form(struct append_batch *batch, struct batch_line *line)
+{
+    struct span reply;
+    batch->pipeline.len = 0;
+    add_to_pipeline(batch, &line->old_form, 0);
+    line->old_form.count = 0;
+    if (!exchange(batch, line->number, &reply))
+        return false;
+    take_reply(batch, line, true, reply);
+    batch->old_lines += line->outcome == LINE_STORED;
+    return true;
+}
+
+/* Sends the pipeline's one command until it has a reply. */
+static bool exchange(struct append_batch *batch, uint64_t number, struct span *ret_reply)
+{
+    struct resp_client *client = &batch->connection.client;
+    while (!resp_client_send(client, buf_span(&batch->pipeline)) ||
+           resp_client_read(client, ret_reply) != ERR_OK) {
+        if (!reconnect(batch, number))
+            return false;
+    }
+    return true;
+}
+
+static bool reconnect(struct append_batch *batch, uint64_t number)
+{
+    if (connection_renew(&batch->connection))
+        return true;
+    append_batch_fail(batch, number, span_str("the connection was lost before the reply"));
+    return false;
+}
+
+/* --- replies --- */
+
+/* A line that stays pending is sent again. The first one of a round never does for its chain's
+ * sake, so each round gets further. A later line's TIMEOUT may only mean that a new leader doesn't
+ * know the chain. */
+static void take_reply(struct append_batch *batch, struct batch_line *line, bool is_first,
+                       struct span reply)
+{
+    const bool is_error = reply.ptr[0] == '-';
+    const struct span text = is_error ? span_of(reply.ptr + 1, reply.len - 3) : span_str("");
+    if (begins_with(text, "UPGRADE this bucket's leader ") ||
+        begins_with(text, "INVALIDARG unexpected string 'CHAIN'")) {
+        batch->lacks_chains = true;
+    } else if (line->is_deletion && placeholders_on_reply(&batch->placeholders, reply)) {
+        line->outcome = LINE_OF_DELETION;
+    } else if (!is_error) {
+        placeholders_on_stored(&batch->placeholders, reply);
+        line->outcome = LINE_STORED;
+    } else if (line->old_form.count > 0 && begins_with(text, "EXISTS ")) {
+        line->outcome = LINE_EXISTS;
+    } else {
+        line->may_be_stored = is_unknown(line, text);
+        if (!is_first && (begins_with(text, "SKIPPED ") || begins_with(text, "TIMEOUT ")))
+            return;
+        line->outcome = line->may_be_stored ? LINE_UNKNOWN : LINE_REFUSED;
+        append_batch_fail(batch, line->number, text);
+    }
+}
+
+/* Only some errors also speak for an earlier copy of the line. */
+static bool is_unknown(const struct batch_line *line, struct span text)
+{
+    static const char *const final[] = {"WRONGVER ", "EXISTS ", "MAXSIZE ", "INVALIDARG "};
+    for (size_t i = 0; i < sizeof final / sizeof *final; i++) {
+        if (begins_with(text, final[i]))
+            return false;
+    }
+    return line->may_be_stored || begins_with(text, "TIMEOUT ") || contains(text, err_text(ERR_IO));
+}
