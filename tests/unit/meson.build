@@ -261,6 +261,7 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['expiry', ['bucketd/expiry_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
+  ['ages', 'bucketd/ages_test.c', [bucket_core_lib, proto_lib, common_lib]],
   ['aging', ['bucketd/aging_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['age_rules', ['bucketd/age_rules_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],

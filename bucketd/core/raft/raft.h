@@ -129,6 +129,8 @@ void raft_on_read_waiting(struct raft *raft);
 bool raft_is_alone(const struct raft *raft);
 /* The other nodes that may hold a copy; returns how many. */
 uint32_t raft_peer_nodes(const struct raft *raft, uint32_t ret_nodes[static ENV_PEERS_MAX]);
+/* When another replica was last heard again after a restart or a silence; 0: never. */
+uint64_t raft_last_return_ns(const struct raft *raft);
 bool raft_leads(const struct raft *raft);
 /* node + 1, this one included; 0: none is known in this term. */
 uint32_t raft_leader(const struct raft *raft);

@@ -106,6 +106,14 @@ uint32_t raft_peer_nodes(const struct raft *raft, uint32_t ret_nodes[static ENV_
     return raft->peer_count;
 }
 
+uint64_t raft_last_return_ns(const struct raft *raft)
+{
+    uint64_t last_ns = 0;
+    for (uint32_t i = 0; i < raft->peer_count; i++)
+        last_ns = max_u64(last_ns, raft->peers[i].up_since_ns);
+    return last_ns;
+}
+
 bool raft_wants(const struct raft *raft, uint32_t node)
 {
     for (uint32_t i = 0; i < raft->wanted.count; i++) {

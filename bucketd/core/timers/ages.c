@@ -6,14 +6,17 @@
  * One bisection therefore serves lookups by either. A new commit appends a mark. A fact from
  * elsewhere, such as an earlier process, is *merged*, and replaces the marks that it makes
  * needless. Thinning joins neighbours, and always keeps the later time, so no step makes an event
- * older than it is. */
+ * older than it is.
+ *
+ * A fact doesn't say how much thinning has already taken from the ages of its events. But they were
+ * committed after the previous mark, so that mark's time bounds their error. The errors of
+ * successive processes therefore never add up. */
 #include "bucketd/core/timers/ages.h"
 
 #include "common/assert.h"
 
-/* An age is exact to this fraction of itself, or to the grain if that is more. */
-#define AGE_PARTS 32U
-#define GRAIN_MS  50U
+/* Thinning may take this much from any age, however small. */
+#define GRAIN_MS 50U
 /* Thinning takes linear time, so it waits until the marks have doubled, and are this many. */
 #define THINNED_MARKS_MIN 64U
 
@@ -62,13 +65,13 @@ void age_table_extend(struct age_table *table, uint64_t point, uint64_t now_ms)
 /* The new mark replaces those that cover no more of the log, and aren't earlier. */
 bool age_table_merge(struct age_table *table, uint64_t point, uint64_t time_ms)
 {
-    const struct age_mark mark = {point, time_ms, time_ms};
     const struct age_mark *known = age_table_find(table, point);
     if (known != NULL && known->time_ms <= time_ms)
         return false;
     const size_t from = count_below(table, UINT64_MAX, time_ms);
     const size_t to = count_below(table, point + 1, UINT64_MAX);
     const size_t rest = count_of(table) - to;
+    const struct age_mark mark = {point, time_ms, from > 0 ? marks_of(table)[from - 1].time_ms : 0};
     BUF_PUSH(struct age_mark, &table->marks, mark);
     struct age_mark *marks = marks_of(table);
     memmove(&marks[from + 1], &marks[to], rest * sizeof *marks);
@@ -112,15 +115,15 @@ static size_t count_below(const struct age_table *table, uint64_t point, uint64_
     return low;
 }
 
-/* The events of a dropped mark get the time of the next one. `first_ms` is the earliest time that a
- * mark has absorbed, which bounds its error. */
+/* The events of a dropped mark get the time of the next one. `first_ms` bounds the error that
+ * they then have. */
 static void thin(struct buf *marks, uint64_t now_ms, uint64_t grain_ms)
 {
     struct age_mark *list = BUF_ITEMS(struct age_mark, marks);
     size_t kept = 0;
     for (size_t i = 0; i < BUF_COUNT(struct age_mark, marks); i++) {
         struct age_mark mark = list[i];
-        const uint64_t error_ms = max_u64((now_ms - mark.time_ms) / AGE_PARTS, grain_ms);
+        const uint64_t error_ms = max_u64((now_ms - mark.time_ms) / AGE_ERROR_PARTS, grain_ms);
         if (kept > 0 && mark.time_ms - list[kept - 1].first_ms <= error_ms)
             mark.first_ms = min_u64(mark.first_ms, list[--kept].first_ms);
         list[kept++] = mark;

@@ -11,7 +11,8 @@
  * Invariants, of which age_table_check_invariants asserts the first:
  * - The points of the marks rise, and their times don't fall.
  * - *Thinning* merges marks into later ones, but only where no event loses more than a 32nd of its
- *   age, or 50 ms. The number of marks therefore grows with the logarithm of the oldest age. */
+ *   age, or 50 ms. That bound is on the total, however often the marks are copied and merged into
+ *   another table. The number of marks grows with the logarithm of the oldest age. */
 #pragma once
 
 #include "common/buf.h"
@@ -19,10 +20,12 @@
 /* Times are milliseconds of the monotonic clock, plus this offset of 70 years. The offset leaves
  * room for events that are older than the machine's boot. */
 #define AGE_CLOCK_OFFSET_MS (UINT64_C(1) << 41)
+/* An age is exact to this fraction of itself. */
+#define AGE_ERROR_PARTS 32U
 
 struct age_mark {
     uint64_t point, time_ms;
-    uint64_t first_ms; /* the time of the earliest mark that thinning has merged into this one */
+    uint64_t first_ms; /* No event that only this mark covers was committed before this time. */
 };
 
 /* A zeroed table is empty. */

@@ -8,12 +8,16 @@
  *    position in the global order, or an entry's index in a log without positions. Such a note is a
  *    *mark* in the table of ages (timers/ages.h). A failover therefore loses no time.
  * 2. The leader now and then writes its table of ages into the log, as a *record*. A restarted
- *    process, a new replica and a restored store go on from the last record.
- * 3. While all replicas are down, no age grows. A crash of all also loses the time since the last
- *    record. Trims are then late, which aging_delay_ms reports.
+ *    process, a new replica and a restored store go on from the last record. A replica that returns
+ *    gets a new one at once, because it may soon lead.
+ * 3. While all replicas are down or suspended, no age grows. A crash of all also loses the time
+ *    since the last record. Trims are then late by the wall clock.
+ * 4. Whenever the leader looks at an event that it can't trim yet, it notes that *delay*, which
+ *    aging_delay_ms reports. If the wall clock *jumps* against the monotonic one, as it also does
+ *    after a suspend, the leader looks at all such events again.
  *
  * Retention may be turned on for events that are already stored, so a bucket without it has records
- * too. But such a bucket writes one only when it has just committed events.
+ * too. But such a bucket writes one only when it has just committed events, or stops.
  *
  * A record is logged among the changes of consumer groups, so it needs their data format
  * (`may_have_groups`). The clock has AGE_CLOCK_OFFSET_MS added, which leaves room for events that
@@ -22,19 +26,33 @@
 
 #include <inttypes.h>
 
-/* The interval between records is a quarter of the time since this process first had retention,
- * within these limits. A node that restarts often thus keeps most of its time. */
+/* The interval between records is a quarter of the time since this process first had retention, or
+ * without any since its start, within these limits. A node that crashes often thus keeps most of
+ * its time. */
 #define RECORD_PARTS    4U
 #define RECORD_MS_MIN   1000U
 #define RECORD_MS_MAX   3600000U
 #define RECORD_RETRY_MS 1000U
-/* A delay is reported if it exceeds this fraction of the age, and this many milliseconds. */
+/* A record has its ages in whole seconds. */
+#define RECORD_GRAIN_MS 1000U
+/* A process without retention writes no record until it has run for this long. */
+#define PLAIN_RECORD_MS_MIN 600000U
+/* A delay is reported if it exceeds this fraction of the age, and this many milliseconds. A smaller
+ * change of the wall clock is no jump. */
 #define DELAY_PARTS  16U
 #define DELAY_MS_MIN 2000U
+/* A delay is reported for this much longer, so that the report has no gap before the next look. */
+#define DELAY_LINGERS_MS 2000U
+/* A leader with retention compares the two clocks at least this often. */
+#define WATCH_MS 60000U
 
 static bool see_commits(struct writer *writer, uint64_t now_ms);
 static void merge_record(struct writer *writer, uint64_t now_ms);
-static enum err write_record(struct writer *writer, uint64_t now_ms, uint64_t grain_ms);
+static void watch_wall_clock(struct writer *writer, uint64_t now_ms);
+static void watch_replicas(struct writer *writer, uint64_t now_ms);
+static void look_again(struct writer *writer);
+static void record_when_due(struct writer *writer, uint64_t now_ms, bool retains);
+static enum err write_record(struct writer *writer, uint64_t now_ms);
 
 static uint64_t clock_ms_at(uint64_t now_ns)
 {
@@ -48,6 +66,14 @@ static bool has_retention(const struct writer *writer)
            timers->retentions.by_stream.count > timers->settings.inactive;
 }
 
+/* Without retention, a record needs the data format of groups, and a log with positions. */
+static bool may_record_plainly(const struct writer *writer, uint64_t now_ms)
+{
+    return writer->consumers->ledger->may_have_groups && writer->events->partitions.reached != 0 &&
+           writer->aging.started_ms != 0 &&
+           now_ms - writer->aging.started_ms >= PLAIN_RECORD_MS_MIN;
+}
+
 uint64_t aging_clock_ms(struct writer *writer)
 {
     struct env *env = writer->events->env;
@@ -57,41 +83,38 @@ uint64_t aging_clock_ms(struct writer *writer)
 uint64_t aging_turn(struct writer *writer, uint64_t now_ns)
 {
     struct aging *aging = &writer->aging;
-    struct ledger *ledger = writer->consumers->ledger;
     const uint64_t now_ms = clock_ms_at(now_ns);
     const bool has_committed = see_commits(writer, now_ms);
-    if (ledger->committed.ages_are_new)
+    if (writer->consumers->ledger->committed.ages_are_new)
         merge_record(writer, now_ms);
-    if (aging->record_at_ms == 0)
-        aging->record_at_ms = now_ms + RECORD_MS_MAX;
-    const bool retains = has_retention(writer);
-    if (!retains) {
-        if (!has_committed || !ledger->may_have_groups || writer->events->partitions.reached == 0)
-            return UINT64_MAX;
-    } else if (aging->retains_since_ms == 0) {
+    if (aging->started_ms == 0)
+        aging->started_ms = now_ms;
+    if (!has_retention(writer)) {
+        if (has_committed && may_record_plainly(writer, now_ms))
+            record_when_due(writer, now_ms, false);
+        return UINT64_MAX;
+    }
+    if (aging->retains_since_ms == 0) {
         aging->retains_since_ms = now_ms;
         aging->record_at_ms = now_ms + RECORD_MS_MIN;
     }
-    if (now_ms >= aging->record_at_ms) {
-        /* A follower needs no timer: a turn follows anyway when it becomes the leader. */
-        if (!groups_may_decide(writer->consumers))
-            return UINT64_MAX;
-        const uint64_t interval_ms =
-            min_u64(max_u64((now_ms - aging->retains_since_ms) / RECORD_PARTS, RECORD_MS_MIN),
-                    RECORD_MS_MAX);
-        const enum err err = write_record(writer, now_ms, interval_ms / 2);
-        aging->record_at_ms = now_ms + (err == ERR_OK ? interval_ms : RECORD_RETRY_MS);
-    }
-    return retains ? (aging->record_at_ms - AGE_CLOCK_OFFSET_MS) * NS_PER_MS : UINT64_MAX;
+    watch_wall_clock(writer, now_ms);
+    watch_replicas(writer, now_ms);
+    record_when_due(writer, now_ms, true);
+    /* A follower needs no timer: a turn follows anyway when it becomes the leader. */
+    if (now_ms >= aging->record_at_ms)
+        return UINT64_MAX;
+    return (min_u64(aging->record_at_ms, now_ms + WATCH_MS) - AGE_CLOCK_OFFSET_MS) * NS_PER_MS;
 }
 
 /* A full disk takes no record. The stop then loses time, as a crash would. */
 void aging_stop(struct writer *writer)
 {
     struct aging *aging = &writer->aging;
-    if (!aging->has_stopped && has_retention(writer) && groups_may_decide(writer->consumers))
-        aging->has_stopped =
-            write_record(writer, aging_clock_ms(writer), RECORD_MS_MIN) != ERR_AGAIN;
+    const uint64_t now_ms = aging_clock_ms(writer);
+    if (!aging->has_stopped && (has_retention(writer) || may_record_plainly(writer, now_ms)) &&
+        groups_may_decide(writer->consumers))
+        aging->has_stopped = write_record(writer, now_ms) != ERR_AGAIN;
 }
 
 /* A mark's time is rounded down, so its events are sure to be old enough a millisecond later. */
@@ -107,32 +130,31 @@ uint64_t aging_expiry_ms(const struct writer *writer, uint64_t point, uint64_t a
     return (mark != NULL ? mark->time_ms : now_ms) + age_ms + 1;
 }
 
-uint64_t aging_error_ms(const struct writer *writer, uint64_t point)
+uint64_t aging_error_ms(const struct writer *writer, uint64_t point, uint64_t age_ms)
 {
     const struct age_mark *mark = age_table_find(&writer->aging.table, point);
-    return mark != NULL ? mark->time_ms - mark->first_ms : 0;
+    return mark != NULL ? min_u64(mark->time_ms - mark->first_ms, age_ms / AGE_ERROR_PARTS) : 0;
 }
 
-void aging_note_delay(struct writer *writer, uint64_t stored_ms, uint64_t age_ms,
-                      uint64_t expiry_ms)
+void aging_note_delay(struct writer *writer, const struct kept_event *event, uint64_t until_ms)
 {
     struct aging *aging = &writer->aging;
     struct env *env = writer->events->env;
     const uint64_t now_ms = aging_clock_ms(writer);
-    if (expiry_ms <= now_ms)
-        return;
-    const uint64_t expected_ms = stored_ms + age_ms;
-    const uint64_t actual_ms = env_time_ms(env) + (expiry_ms - now_ms);
-    if (actual_ms <= expected_ms + max_u64(age_ms / DELAY_PARTS, DELAY_MS_MIN))
+    const struct age_mark *mark = age_table_find(&aging->table, event->point);
+    /* The wall clock would show this time if all time since the event's commit had counted. */
+    const uint64_t expected_ms = event->stored_ms + (mark != NULL ? now_ms - mark->time_ms : 0);
+    const uint64_t wall_ms = env_time_ms(env);
+    if (wall_ms <= expected_ms + max_u64(event->age_ms / DELAY_PARTS, DELAY_MS_MIN))
         return;
     if (now_ms >= aging->delayed_until_ms) {
         aging->delay_ms = 0;
         log_info(env->log, "deletion.age_delayed",
                  "by_s=%" PRIu64 " reason=\"only time in which the bucket runs counts as age\"",
-                 (actual_ms - expected_ms) / 1000);
+                 (wall_ms - expected_ms) / 1000);
     }
-    aging->delay_ms = max_u64(aging->delay_ms, actual_ms - expected_ms);
-    aging->delayed_until_ms = max_u64(aging->delayed_until_ms, expiry_ms);
+    aging->delay_ms = max_u64(aging->delay_ms, wall_ms - expected_ms);
+    aging->delayed_until_ms = max_u64(aging->delayed_until_ms, until_ms + DELAY_LINGERS_MS);
 }
 
 uint64_t aging_delay_ms(const struct writer *writer)
@@ -168,21 +190,64 @@ static void merge_record(struct writer *writer, uint64_t now_ms)
         is_news |= age_table_merge(&writer->aging.table, age.point, now_ms - age_ms);
     }
     committed->ages_are_new = false;
-    if (!is_news || !raft_leads(writer->events->raft))
+    if (is_news)
+        look_again(writer);
+}
+
+/* Step 4. Small jumps add up, because the distance is kept until one counts. */
+static void watch_wall_clock(struct writer *writer, uint64_t now_ms)
+{
+    struct aging *aging = &writer->aging;
+    const int64_t ahead_ms = (int64_t)env_time_ms(writer->events->env) - (int64_t)now_ms;
+    if (aging->wall_ahead_ms != 0 && imaxabs(ahead_ms - aging->wall_ahead_ms) <= DELAY_MS_MIN)
         return;
+    if (aging->wall_ahead_ms != 0)
+        look_again(writer);
+    aging->wall_ahead_ms = ahead_ms;
+}
+
+/* Step 2. A replica that was down knows only the ages in the last record. If it led with those,
+ * each rolling restart would lose time. */
+static void watch_replicas(struct writer *writer, uint64_t now_ms)
+{
+    struct aging *aging = &writer->aging;
+    const uint64_t returned_ns = raft_last_return_ns(writer->events->raft);
+    if (returned_ns > aging->returned_ns)
+        aging->record_at_ms = min_u64(aging->record_at_ms, now_ms);
+    aging->returned_ns = returned_ns;
+}
+
+/* Forgets the delays, and has the leader look at all waiting events again. A follower does that
+ * anyway when it becomes the leader. */
+static void look_again(struct writer *writer)
+{
     writer->aging.delayed_until_ms = 0;
+    if (!raft_leads(writer->events->raft))
+        return;
     timer_table_rearm(events_timers(writer->events));
     writer->expiry.is_outdated = true;
 }
 
+static void record_when_due(struct writer *writer, uint64_t now_ms, bool retains)
+{
+    struct aging *aging = &writer->aging;
+    if (now_ms < aging->record_at_ms || !groups_may_decide(writer->consumers))
+        return;
+    const uint64_t since_ms = retains ? aging->retains_since_ms : aging->started_ms;
+    const uint64_t interval_ms =
+        min_u64(max_u64((now_ms - since_ms) / RECORD_PARTS, RECORD_MS_MIN), RECORD_MS_MAX);
+    const enum err err = write_record(writer, now_ms);
+    aging->record_at_ms = now_ms + (err == ERR_OK ? interval_ms : RECORD_RETRY_MS);
+}
+
 /* The times of the marks and `now_ms` are rounded down, so an age may be a millisecond less than
  * their difference. Errors are those of group_batch_add. */
-static enum err write_record(struct writer *writer, uint64_t now_ms, uint64_t grain_ms)
+static enum err write_record(struct writer *writer, uint64_t now_ms)
 {
     struct events *events = writer->events;
     struct buf marks = {0}, record = {0};
     struct changes changes = {0};
-    age_table_copy(&writer->aging.table, now_ms, grain_ms, &marks);
+    age_table_copy(&writer->aging.table, now_ms, RECORD_GRAIN_MS, &marks);
     for (size_t i = 0; i < BUF_COUNT(struct age_mark, &marks); i++) {
         const struct age_mark *mark = &BUF_ITEMS(struct age_mark, &marks)[i];
         const uint64_t age_ms = now_ms - min_u64(now_ms, mark->time_ms + 1);

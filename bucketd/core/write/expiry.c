@@ -231,22 +231,29 @@ static bool choose_walk(struct writer *writer, uint64_t segment, uint64_t age_ms
 }
 
 /* Reports it if the rule's next trim is later than the wall clock suggests. That trim is of the
- * segment's first event, or of the next mark in the table of ages if that event is old enough. */
+ * first event from this segment on. If a walk has trimmed that event already, the next mark in the
+ * table of ages stands for the others. */
 static void note_delay(struct writer *writer, uint64_t segment, uint64_t age_ms)
 {
     struct events *events = writer->events;
+    const struct expiry *expiry = &writer->expiry;
     struct event_view first;
-    if (reader_read_first(&events->scans, &events->append.reader, segment, &first) != ERR_OK)
+    enum err err = reader_read_first(&events->scans, &events->append.reader, segment, &first);
+    while (err == ERR_NOTFOUND && segment < wal_durable(events->wal).segment)
+        err = reader_read_first(&events->scans, &events->append.reader, ++segment, &first);
+    if (err != ERR_OK)
         return;
-    const uint64_t now_ms = aging_clock_ms(writer);
-    const uint64_t old = aging_old_until(writer, age_ms, now_ms);
-    const uint64_t point = first.position != 0 ? first.position : point_before(events, segment) + 1;
-    const struct age_mark *mark = age_table_find(&writer->aging.table, max_u64(point, old + 1));
-    if (mark == NULL || (point <= old && mark->point < POSITION_FLOOR))
-        return;
-    const uint64_t position = point <= old ? mark->point : first.position;
-    aging_note_delay(writer, position != 0 ? position / POSITIONS_PER_MS : first.timestamp_ms,
-                     age_ms, aging_expiry_ms(writer, mark->point, age_ms, now_ms));
+    struct kept_event kept = {first.position, age_ms, first.position / POSITIONS_PER_MS};
+    if (first.position == 0)
+        kept = (struct kept_event){point_before(events, segment) + 1, age_ms, first.timestamp_ms};
+    const uint64_t done_until = expiry->done_until[expiry->rule];
+    if (kept.point <= done_until) {
+        const struct age_mark *mark = age_table_find(&writer->aging.table, done_until + 1);
+        if (mark == NULL)
+            return;
+        kept = (struct kept_event){mark->point, age_ms, mark->point / POSITIONS_PER_MS};
+    }
+    aging_note_delay(writer, &kept, aging_clock_ms(writer) + (expiry->every_ns / NS_PER_MS));
 }
 
 static void end_walk(struct expiry *expiry)

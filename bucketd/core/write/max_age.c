@@ -68,6 +68,17 @@ static uint64_t point_of(const struct event_view *event)
     return max_u64(event->position, POSITION_OLD_END);
 }
 
+static void note_delay(struct writer *writer, const struct retention_timer *retention,
+                       const struct event_view *oldest, uint64_t until_ms)
+{
+    const uint64_t stored_ms =
+        oldest->position != 0 ? oldest->position / POSITIONS_PER_MS : retention->stored.since_ms;
+    const struct kept_event kept = {.point = point_of(oldest),
+                                    .age_ms = retention->stored.max_age_s * 1000,
+                                    .stored_ms = stored_ms};
+    aging_note_delay(writer, &kept, until_ms);
+}
+
 static enum err find_stream(struct events *events, const struct retention_timer *retention,
                             struct stream_ref *stream)
 {
@@ -223,9 +234,7 @@ static enum err look(struct writer *writer, struct retention_timer *retention, u
     const uint64_t expiry_ms = aging_expiry_ms(writer, point_of(&oldest), age_ms, time_ms);
     if (expiry_ms <= time_ms)
         return look_at_expired(writer, retention, &stream, &oldest, time_ms, record);
-    const uint64_t stored_ms =
-        oldest.position != 0 ? oldest.position / POSITIONS_PER_MS : retention->stored.since_ms;
-    aging_note_delay(writer, stored_ms, age_ms, expiry_ms);
+    note_delay(writer, retention, &oldest, expiry_ms);
     retention_wait_until(table, retention, expiry_ms);
     return ERR_OK;
 }
@@ -239,9 +248,8 @@ static enum err look_at_expired(struct writer *writer, struct retention_timer *r
     struct events *events = writer->events;
     struct timer_table *table = events_timers(events);
     const uint64_t age_ms = retention->stored.max_age_s * 1000;
-    /* The slack counts from the earliest time at which the event may have expired. */
-    const uint64_t expiry_ms = aging_expiry_ms(writer, point_of(oldest), age_ms, time_ms) -
-                               aging_error_ms(writer, point_of(oldest));
+    const uint64_t expiry_ms = aging_expiry_ms(writer, point_of(oldest), age_ms, time_ms);
+    const uint64_t error_ms = aging_error_ms(writer, point_of(oldest), age_ms);
     struct bisection range = {stream->partition, stream->key, stream->name, stream->ends.first + 1,
                               stream->ends.next};
     uint64_t first = 0;
@@ -252,9 +260,14 @@ static enum err look_at_expired(struct writer *writer, struct retention_timer *r
         return err;
     const uint64_t slack_ms = slack_ms_of(retention);
     /* `rest_until_ms` is set by an earlier trim, and `was_refilled` if the stream was empty
-     * before. */
+     * before. The slack counts from the earliest time at which the event may have expired. */
     const bool may_wait = retention->rest_until_ms != 0 || retention->was_refilled;
-    const uint64_t due_ms = may_wait ? max_u64(expiry_ms + slack_ms, retention->rest_until_ms) : 0;
+    const uint64_t due_ms =
+        may_wait ? max_u64(expiry_ms + slack_ms, retention->rest_until_ms) - error_ms : 0;
+    /* The next events may be late too, and are looked at within the slack. */
+    if (first > stream->ends.first && (first < stream->ends.next || time_ms < due_ms))
+        note_delay(writer, retention, oldest,
+                   first < stream->ends.next ? time_ms + slack_ms : due_ms);
     if (first == stream->ends.first) {
         wait_for_groups(events, retention, stream, oldest->sequence, time_ms);
     } else if (time_ms < due_ms) {

@@ -51,11 +51,20 @@ struct expiry {
 /* The ages of the log's events (aging.c). All times are of aging_clock_ms. */
 struct aging {
     struct age_table table;
+    uint64_t started_ms;       /* the time of this process's first turn */
     uint64_t retains_since_ms; /* 0: this process has had no retention yet */
     uint64_t record_at_ms;     /* when the leader next writes the table into the log */
     uint64_t delay_ms;         /* Some trims are up to this much later than the wall clock says, */
-    uint64_t delayed_until_ms; /* and the last of them is due then. */
+    uint64_t delayed_until_ms; /* which is reported until then. */
+    int64_t wall_ahead_ms;     /* the wall clock minus this one, at the last jump; 0: unknown */
+    uint64_t returned_ns;      /* what raft_last_return_ns said in the last turn */
     bool has_stopped;          /* The last record needs no further try. */
+};
+
+/* An event that retention is to trim at the age `age_ms`. */
+struct kept_event {
+    uint64_t point, age_ms;
+    uint64_t stored_ms; /* when it was stored, by the wall clock */
 };
 
 enum own_kind { OWN_SCHEDULE, OWN_MAX_AGE, OWN_RULE };
@@ -246,10 +255,10 @@ uint64_t aging_old_until(const struct writer *writer, uint64_t age_ms, uint64_t 
 uint64_t aging_expiry_ms(const struct writer *writer, uint64_t point, uint64_t age_ms,
                          uint64_t now_ms);
 /* Returns how much later than the exact time that may be. */
-uint64_t aging_error_ms(const struct writer *writer, uint64_t point);
-/* Compares an event's expiry with the one that the wall clock's `stored_ms` suggests. */
-void aging_note_delay(struct writer *writer, uint64_t stored_ms, uint64_t age_ms,
-                      uint64_t expiry_ms);
+uint64_t aging_error_ms(const struct writer *writer, uint64_t point, uint64_t age_ms);
+/* Compares the event's age with the one that the wall clock suggests. A delay is reported until
+ * `until_ms`, by when the caller has trimmed the event or looks at it again. */
+void aging_note_delay(struct writer *writer, const struct kept_event *event, uint64_t until_ms);
 /* Returns the longest such delay among the trims that this leader waits for, or 0. */
 uint64_t aging_delay_ms(const struct writer *writer);
 

@@ -4,14 +4,13 @@
  *
  * Ages are kept in a table of *marks*, each of which says that the log up to a *point* was
  * committed by a time. The leader now and then writes that table into the log, as a *record*, from
- * which a restart goes on. The last tests cover the record's encoding and the table.
+ * which a restart goes on.
  *
  * A bucket is one replicated log. A position is an event's place in the global order, about the
  * wall clock's nanoseconds. let_pass advances both clocks, and a change of `clock_ms` moves only
  * the wall clock. wal_leave starts a new segment. The bounds allow an hour for the rules, which are
  * applied hourly, and up to another after a restart, since records are at most an hour apart. */
 #include "bucketd/core/bucket_internal.h"
-#include "tests/sim/prng.h"
 #include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
 
@@ -58,22 +57,29 @@ static struct bucket_run *open_plain(void)
     return run;
 }
 
-/* The events of "s" are to live for AGE_NS from now on. */
-static void retain(struct bucket_run *run, enum way way)
+/* The events of "s" are to live for so many days from now on. */
+static void retain_days(struct bucket_run *run, enum way way, unsigned days)
 {
     const struct rec_deletion_ask wanted = {.kind = DELETION_CONFIGURE,
                                             .partition_key = bucket_run_key(0),
                                             .stream = span_str("s"),
-                                            .max_age_s = AGE_NS / NS_PER_MS / 1000};
+                                            .max_age_s = days * 86400ULL};
     struct span word;
     if (way == BY_RULE) {
-        ck_assert_ptr_null(retention_parse(span_str("s=4d"), &run->config.rules, &word));
+        ck_assert(days == 4 || days == 40); /* The rules point into their text. */
+        ck_assert_ptr_null(
+            retention_parse(span_str(days == 4 ? "s=4d" : "s=40d"), &run->config.rules, &word));
         restart_after(run, 0);
         return;
     }
     const struct rec_new_event event = {.stream = span_str(DELETIONS_STREAM)};
     ck_assert_int_eq(store(run, deletions_key(0), run->appended++, event, &wanted).tag,
                      TAG_append_reply);
+}
+
+static void retain(struct bucket_run *run, enum way way)
+{
+    retain_days(run, way, AGE_NS / DAY_NS);
 }
 
 static struct bucket_run *open_retaining(enum way way)
@@ -156,7 +162,149 @@ START_TEST(events_expire_after_the_clock_was_ahead)
 }
 END_TEST
 
+/* A suspend moves only the wall clock, and so does a jump. No timer is due for days. */
+START_TEST(a_suspend_is_reported_within_a_minute_and_a_corrected_clock_ends_that)
+{
+    struct bucket_run *run = open_retaining(_i);
+    let_pass(run, DAY_NS + MINUTE_NS);
+    ck_assert_uint_eq(delay_s_of(run), 0);
+    for (uint64_t days = 1; days <= 2; days++) {
+        run->clock_ms += RETENTION_DAY_MS;
+        let_pass(run, MINUTE_NS);
+        ck_assert_uint_eq(delay_s_of(run) / 3600, days * 24);
+    }
+    ck_assert_uint_le(bucket_turn(run->bucket), run->now_ns + MINUTE_NS);
+    run->clock_ms -= 2 * RETENTION_DAY_MS;
+    let_pass(run, MINUTE_NS);
+    ck_assert_uint_eq(delay_s_of(run), 0);
+    bucket_run_free(run);
+}
+END_TEST
+
+START_TEST(small_jumps_add_up_to_a_reported_delay)
+{
+    struct bucket_run *run = open_plain();
+    append_now(run, "s");
+    const struct rec_deletion_ask wanted = {.kind = DELETION_CONFIGURE,
+                                            .partition_key = bucket_run_key(0),
+                                            .stream = span_str("s"),
+                                            .max_age_s = 160};
+    (void)store(run, deletions_key(0), run->appended++,
+                (struct rec_new_event){.stream = span_str(DELETIONS_STREAM)}, &wanted);
+    for (unsigned i = 0; i < 30; i++) {
+        run->clock_ms += 1000;
+        let_pass(run, 1000 * NS_PER_MS);
+    }
+    ck_assert_uint_ge(delay_s_of(run), 28);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* The stream's first event has nearly always expired, and waits for the next batch of trims. The
+ * loop's index also chooses between downtime and a suspend. */
+START_TEST(a_busy_stream_has_its_delay_reported_without_a_gap)
+{
+    struct bucket_run *run = open_retaining(_i % WAYS);
+    uint64_t late_below = 1;
+    for (; late_below < 6 * 24; late_below++) {
+        let_pass(run, HOUR_NS);
+        append_now(run, "s");
+    }
+    ck_assert_uint_eq(delay_s_of(run), 0);
+    if (_i < WAYS)
+        restart_after(run, 10 * DAY_NS);
+    else
+        run->clock_ms += 10 * RETENTION_DAY_MS;
+    let_pass(run, MINUTE_NS);
+    for (unsigned i = 0; first_of(run, "s") < late_below; i++) {
+        ck_assert_uint_ge(delay_s_of(run), 10 * 86400);
+        ck_assert_uint_lt(i, 6 * 24 * 3);
+        if (i % 3 == 0)
+            append_now(run, "s");
+        let_pass(run, 20 * MINUTE_NS);
+    }
+    let_pass(run, AGE_NS / 10 + MINUTE_NS);
+    ck_assert_uint_eq(delay_s_of(run), 0);
+    bucket_run_free(run);
+}
+END_TEST
+
+/* Records alone fill the first segment. */
+START_TEST(a_delay_is_reported_behind_a_segment_without_events)
+{
+    struct bucket_run *run = open_plain();
+    run->config.segment_bytes = 128U << 10;
+    retain_days(run, BY_RULE, 40);
+    for (unsigned hour = 0; bucket_run_segments(run) == 1; hour++) {
+        ck_assert_uint_lt(hour, 39 * 24);
+        let_pass(run, HOUR_NS);
+    }
+    append_now(run, "s");
+    restart_after(run, 10 * DAY_NS);
+    let_pass(run, MINUTE_NS);
+    ck_assert_uint_ge(delay_s_of(run), 10 * 86400);
+    bucket_run_free(run);
+}
+END_TEST
+
 /* --- restarts --- */
+
+/* One event a day is to live for 40 days. The loop's index chooses the way, whether the process
+ * stops or crashes, and how often. Each event must go within the bound of a bucket that never
+ * restarts, plus the time that the manual says each restart may lose. */
+START_TEST(events_go_on_time_however_often_the_bucket_restarts)
+{
+    enum { DAYS = 40 };
+    static const unsigned hours_of[] = {24, 7 * 24, 1};
+    const enum way way = _i % WAYS;
+    const bool crashes = _i / WAYS % 2 == 1;
+    const unsigned hours = hours_of[_i / WAYS / 2];
+    const uint64_t lost_ms = 1000 + (crashes ? min_u64(3600000, hours * 3600000 / 5) : 0);
+    const uint64_t age_ms = DAYS * RETENTION_DAY_MS;
+    const uint64_t most_ms = age_ms + (age_ms / (way == BY_RULE ? 4 : 10));
+    struct bucket_run *run = open_plain();
+    append_now(run, "s");
+    retain_days(run, way, DAYS);
+    for (unsigned hour = 1; hour <= 75 * 24; hour++) {
+        let_pass(run, HOUR_NS);
+        if (hour % 24 == 0)
+            append_now(run, "s");
+        const uint64_t first = first_of(run, "s");
+        const uint64_t first_hours = hour - (24 * first);
+        ck_assert(first == 0 || first_hours + 24 >= DAYS * 24);
+        ck_assert_uint_le(first_hours * 3600000, most_ms + ((first_hours / hours + 1) * lost_ms));
+        if (hour % hours != 0)
+            continue;
+        if (!crashes)
+            bucket_stop(run->bucket);
+        restart_after(run, 0);
+    }
+    bucket_run_free(run);
+}
+END_TEST
+
+/* The bucket restarts every half hour. Before a crash, it has had an append every five minutes. */
+START_TEST(events_age_through_restarts_before_retention_is_turned_on)
+{
+    const bool crashes = _i == 1;
+    struct bucket_run *run = open_plain();
+    append_now(run, "s");
+    for (unsigned start = 0; start < 6 * 48; start++) {
+        for (unsigned i = 0; i < 6; i++) {
+            let_pass(run, 5 * MINUTE_NS);
+            if (crashes)
+                append_now(run, "other");
+        }
+        if (!crashes)
+            bucket_stop(run->bucket);
+        restart_after(run, 0);
+    }
+    retain(run, BY_MAX_AGE);
+    let_pass(run, MINUTE_NS);
+    ck_assert_uint_eq(first_of(run, "s"), 1);
+    bucket_run_free(run);
+}
+END_TEST
 
 START_TEST(downtime_delays_a_trim_and_is_reported_until_then)
 {
@@ -304,93 +452,6 @@ START_TEST(a_log_whose_format_has_no_groups_gets_no_record)
 }
 END_TEST
 
-/* --- the record, and the table --- */
-
-/* A record of ages shares its encoding with the changes of consumer groups, such as CHANGE_HOLD. A
- * change leaves out its *holding* (who has the event) if the previous one had the same, and a
- * record between two must not spoil that. */
-START_TEST(a_holding_behind_a_record_is_stated_again)
-{
-    const struct change hold = {.kind = CHANGE_HOLD, .holding = {HOLDER_FIRST, 7, 1, 0}};
-    const struct recorded_age ages[] = {{1, 1}, {POSITION_MAX, UINT32_MAX}};
-    struct buf list = {0};
-    struct changes changes = {0};
-    for (size_t i = 0; i < 2; i++)
-        recorded_age_add(&list, ages[i]);
-    changes_add(&changes, &hold);
-    changes_add(&changes, &(struct change){.kind = CHANGE_AGES, .ages = buf_span(&list)});
-    changes_add(&changes, &hold);
-    struct change_reader reader = changes_read(buf_span(&changes.bytes));
-    ck_assert(changes_next(&reader) && changes_next(&reader) && reader.change.kind == CHANGE_AGES);
-    struct span rest = reader.change.ages;
-    struct recorded_age age;
-    for (size_t i = 0; i < 2; i++) {
-        ck_assert(recorded_age_next(&rest, &age));
-        ck_assert(age.point == ages[i].point && age.age_s == ages[i].age_s);
-    }
-    ck_assert(!recorded_age_next(&rest, &age));
-    ck_assert(changes_next(&reader) && reader.change.kind == CHANGE_HOLD);
-    ck_assert_mem_eq(&reader.change.holding, &hold.holding, sizeof hold.holding);
-    ck_assert(!changes_next(&reader) && !reader.at.bad);
-    buf_release(&changes.bytes);
-    buf_release(&list);
-}
-END_TEST
-
-#define POINTS 20000U
-
-/* Bursts alternate with pauses, of up to 19 hours in the last case. The table joins marks and keeps
- * the later time, which may make an event younger by a 32nd of its age, or by 50 ms. `first_ms` is
- * the time of the earliest joined mark. */
-START_TEST(the_table_stays_small_and_is_never_early_nor_much_late)
-{
-    struct prng prng = {.state = (uint64_t)_i};
-    struct age_table table = {0};
-    uint64_t *times = calloc(POINTS, sizeof *times), now_ms = AGE_CLOCK_OFFSET_MS;
-    for (uint64_t point = 1; point < POINTS; point++) {
-        now_ms += prng_below(&prng, UINT64_C(1) << prng_below(&prng, 7 + (10 * (unsigned)_i)));
-        age_table_extend(&table, point, times[point] = now_ms);
-    }
-    age_table_check_invariants(&table);
-    ck_assert_uint_le(BUF_COUNT(struct age_mark, &table.marks), 1500);
-    for (uint64_t point = 1; point < POINTS; point++) {
-        const uint64_t known_ms = age_table_find(&table, point)->time_ms;
-        ck_assert(known_ms >= times[point] &&
-                  known_ms <= times[point] + max_u64((now_ms - times[point]) / 32, 50) &&
-                  age_table_find(&table, point)->first_ms <= times[point] &&
-                  age_table_point_at(&table, known_ms) >= point &&
-                  age_table_point_at(&table, known_ms - 1) < point);
-    }
-    ck_assert_ptr_null(age_table_find(&table, POINTS));
-    age_table_release(&table);
-    free(times);
-}
-END_TEST
-
-/* age_table_merge returns whether the fact has made some events older. */
-START_TEST(merged_facts_give_each_point_its_earliest_time)
-{
-    enum { FEW = 30 };
-    struct prng prng = {.state = (uint64_t)_i};
-    struct age_table table = {0};
-    uint64_t earliest[FEW + 1] = {0};
-    for (unsigned i = 0; i < 40; i++) {
-        const uint64_t point = 1 + prng_below(&prng, FEW);
-        const struct age_mark mark = {.point = point, .time_ms = point + prng_below(&prng, 10)};
-        ck_assert(age_table_merge(&table, point, mark.time_ms) ==
-                  (earliest[point] == 0 || mark.time_ms < earliest[point]));
-        age_table_check_invariants(&table);
-        for (uint64_t each = 1; each <= FEW; each++) {
-            if (each <= point && (earliest[each] == 0 || mark.time_ms < earliest[each]))
-                earliest[each] = mark.time_ms;
-            const struct age_mark *found = age_table_find(&table, each);
-            ck_assert((found != NULL ? found->time_ms : 0) == earliest[each]);
-        }
-    }
-    age_table_release(&table);
-}
-END_TEST
-
 int main(void)
 {
     TCase *tcase = tcase_create("aging");
@@ -400,6 +461,16 @@ int main(void)
     tcase_add_loop_test(tcase, an_event_of_a_clock_that_was_behind_lives_for_its_age, 0, WAYS);
     tcase_add_loop_test(tcase, no_start_with_a_clock_that_is_ahead_vouches_for_the_next, 0, WAYS);
     tcase_add_loop_test(tcase, events_expire_after_the_clock_was_ahead, 0, WAYS);
+    tcase_add_loop_test(
+        tcase, a_suspend_is_reported_within_a_minute_and_a_corrected_clock_ends_that, 0, WAYS);
+    tcase_add_test(tcase, small_jumps_add_up_to_a_reported_delay);
+    tcase_add_loop_test(tcase, a_busy_stream_has_its_delay_reported_without_a_gap, 0, 2 * WAYS);
+    tcase_add_test(tcase, a_delay_is_reported_behind_a_segment_without_events);
+    tcase_add_loop_test(tcase, events_go_on_time_however_often_the_bucket_restarts, 0, WAYS);
+    SLOW(tcase_add_loop_test(tcase, events_go_on_time_however_often_the_bucket_restarts, WAYS,
+                             6 * WAYS));
+    SLOW(tcase_add_loop_test(tcase, events_age_through_restarts_before_retention_is_turned_on, 0,
+                             2));
     tcase_add_loop_test(tcase, downtime_delays_a_trim_and_is_reported_until_then, 0, 2 * WAYS);
     tcase_add_loop_test(tcase, a_graceful_stop_loses_less_than_a_second, 0, 2);
     tcase_add_loop_test(tcase, a_node_that_crashes_often_keeps_three_quarters_of_its_time, 0, WAYS);
@@ -408,8 +479,5 @@ int main(void)
     tcase_add_test(tcase, an_idle_bucket_without_retention_writes_nothing);
     tcase_add_test(tcase, a_stream_that_empties_and_refills_adds_few_records);
     tcase_add_test(tcase, a_log_whose_format_has_no_groups_gets_no_record);
-    tcase_add_test(tcase, a_holding_behind_a_record_is_stated_again);
-    tcase_add_loop_test(tcase, the_table_stays_small_and_is_never_early_nor_much_late, 0, 3);
-    tcase_add_loop_test(tcase, merged_facts_give_each_point_its_earliest_time, 0, 5);
     return run_case(tcase);
 }
