@@ -93,6 +93,15 @@ groups:
         annotations:
           summary: "bucket {{ $labels.bucket }} on {{ $labels.instance }} still has erased content on its disk"
 
+      # Only a bucket's leader reports the delay, so a failover must not restart the wait. A crash or a split may cost
+      # an hour.
+      - alert: RetentionLate
+        expr: max by (job) (max_over_time(sierradb_retention_delay_seconds[5m])) > 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} trims events by age up to {{ $value | humanizeDuration }} late"
+
       # Merges are also behind for a while after an upgrade or a restore.
       - alert: MergesBehind
         expr: sierradb_merges_behind == 1

@@ -396,6 +396,7 @@ void cluster_print_stats(struct cluster *cluster, struct buf *out)
         if (r->node == cluster->self && view.buckets[r->bucket].leader != VIEW_NONE)
             buf_printf(out, "bucket_%lu_lag %lu\n", r->bucket, r->lag);
     }
+    buf_printf(out, "others_age_delay_s %lu\n", strain_notes_others_delay_s(&view, cluster->self));
     view_print_reasons(&view, out);
     view_release(&view);
 }

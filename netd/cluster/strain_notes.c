@@ -66,3 +66,14 @@ void strain_notes_pack(const struct cluster_view *view, struct buf *out)
         noted += out->len > before;
     }
 }
+
+uint64_t strain_notes_others_delay_s(const struct cluster_view *view, uint32_t self)
+{
+    uint64_t delay_s = 0;
+    for (uint32_t i = 0; i < view->bucket_count; i++) {
+        const uint32_t leader = view->buckets[i].leader;
+        if (leader != VIEW_NONE && view->replicas[leader].node != self)
+            delay_s = max_u64(delay_s, view->replicas[leader].age_delay_s);
+    }
+    return delay_s;
+}

@@ -151,16 +151,20 @@ static void print_erasures(const json_t *process, unsigned columns, struct buf *
                    text_of(process, "name"));
 }
 
+/* A bucket has the delay only while it leads. netd has that of the leaders on other nodes. */
 static void print_age_delay(const json_t *process, unsigned columns, struct buf *out)
 {
     const json_t *stats = json_object_get(process, "stats");
-    const json_int_t delay_s = json_integer_value(json_object_get(stats, "age_delay_s"));
+    const json_t *others = json_object_get(stats, "others_age_delay_s");
+    const json_int_t delay_s =
+        json_integer_value(others != NULL ? others : json_object_get(stats, "age_delay_s"));
     if (delay_s <= 0)
         return;
     struct buf text = {0};
     age_delay_print((uint64_t)delay_s, &text);
-    text_print(out, columns, "note: %s: %.*s", text_of(process, "name"), (int)text.len,
-               (const char *)text.ptr);
+    text_print(out, columns, "note: %s: %.*s",
+               others != NULL ? "in buckets that other nodes lead" : text_of(process, "name"),
+               (int)text.len, (const char *)text.ptr);
     buf_release(&text);
 }
 

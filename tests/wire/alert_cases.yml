@@ -349,6 +349,26 @@ tests:
           - exp_labels: {severity: warning, instance: a, bucket: "1"}
             exp_annotations: {summary: "bucket 1 on a is behind with its merges"}
 
+  - name: trims are two days late through a failover, an hour late, or late only while a clock is wrong
+    interval: 1m
+    input_series:
+      - series: 'sierradb_retention_delay_seconds{job="orders", instance="a", bucket="1"}'
+        values: '172800x8 0x40'
+      - series: 'sierradb_retention_delay_seconds{job="orders", instance="b", bucket="1"}'
+        values: '0x10 172800x19 0x20'
+      - series: 'sierradb_retention_delay_seconds{job="users", instance="c", bucket="0"}'
+        values: '3600x50'
+      - series: 'sierradb_retention_delay_seconds{job="carts", instance="d", bucket="0"}'
+        values: '172800x5 0x45'
+    alert_rule_test:
+      - {eval_time: 14m, alertname: RetentionLate}
+      - eval_time: 15m
+        alertname: RetentionLate
+        exp_alerts:
+          - exp_labels: {severity: warning, job: orders}
+            exp_annotations: {summary: "orders trims events by age up to 2d 0h 0m 0s late"}
+      - {eval_time: 37m, alertname: RetentionLate}
+
   # Time begins in 1970 here: the last backup of `orders` was 50 hours before.
   - name: no node of one cluster makes backups, one node of another cluster does
     interval: 1m

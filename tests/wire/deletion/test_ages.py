@@ -9,10 +9,13 @@ MAXAGE trims an event soon after its age is reached. A rule trims in batches, so
 the age: that is why some steps wait 8 days more. A segment is a file of the log."""
 
 import os
+import re
+from functools import partial
 
 import pytest
 from shared.backups import backup, restore
 from support.clocks import Clocks
+from support.cluster import Cluster, unstarted_cluster, waited
 from support.node import wait_for
 
 pytestmark = pytest.mark.slow
@@ -115,3 +118,69 @@ def test_new_replicas_know_the_ages_and_trim_the_old_part_of_a_segment(start, ne
     wait_lengths(others[0], [1, 1])
     clocks.advance(29 * DAY_S)
     wait_lengths(others[0], [0, 0])
+
+
+def notes(node):
+    return " ".join(node.cli("status", "-d", node.dir).stdout.split())
+
+
+def wait_record(node, since):
+    """Waits until the log has a record of ages in which the oldest events are at least `since` seconds old."""
+
+    def oldest():
+        said = "".join(node.cli("dump", path, check=False).stdout for path in node.segments()[0][-2:])
+        return max(map(int, re.findall(r"the ages of events; (\d+) s", said)), default=0)
+
+    wait_for("the ages are saved", lambda: lengths(node) and oldest() >= since, every=0.1)
+
+
+@pytest.mark.parametrize("stream", STREAMS)
+def test_every_node_tells_of_a_suspend_without_a_restart(start, next_port, clocks, stream):
+    """One of the four nodes has no replica of the bucket."""
+    config = CONFIG if stream == "ruled-1" else {key: CONFIG[key] for key in CONFIG if key != "deletion.rules"}
+    nodes = unstarted_cluster(partial(start, build=clocks.build), next_port, 4, config)
+    with Cluster(nodes) as cluster:
+        cluster.start()
+        with nodes[0].client() as client:
+            client.ok("XADD", stream, "*", "event_name", "Measured")
+            if stream == "own-1":
+                client.ok("XCFGSET", stream, "MAXAGE", 30 * DAY_S)
+        wait_record(nodes[cluster.leaders(0)[0]], 1)
+        assert not any("retention by age" in notes(node) for node in nodes)
+        clocks.jump(20 * DAY_S)
+        for node in nodes:
+            wait_for("the note", lambda node=node: "retention by age is up to 20 days late" in notes(node), every=0.1)
+        assert sum(lengths(nodes[0])) == 1
+
+
+def test_a_node_that_restarts_each_day_trims_on_time(start, clocks):
+    """Each stream gets an event a day. The stops alternate with kills, and the store is split on day 20."""
+    node = start(CONFIG, build=clocks.build)
+    for day in range(1, 39):
+        append_to_both(node)
+        clocks.advance(DAY_S)
+        wait_record(node, (day * DAY_S) * 31 // 32 if day > 1 else DAY_S - 1)
+        if day == 20:
+            node.cli("cluster", "buckets", "2", "-d", node.dir)
+            node.config = CONFIG | {"bucket.count": 2}
+        node.kill() if day % 2 else node.stop()
+        node.start()
+        assert min(lengths(node)) >= min(day, 29)
+    wait_for("events of over 33 and 37.5 days are gone", lambda: all(map(int.__le__, lengths(node), (33, 37))))
+
+
+def test_rolling_restarts_lose_no_time(start, next_port, clocks):
+    """A follower is down for 50 minutes, in which no record of ages is due. It must get one when it returns."""
+    nodes = unstarted_cluster(partial(start, build=clocks.build), next_port, 3, CONFIG)
+    with Cluster(nodes) as cluster:
+        cluster.start()
+        append_to_both(nodes[0])
+        wait_record(nodes[0], 1)
+        clocks.advance(DAY_S)
+        wait_record(nodes[0], DAY_S)
+        waited(nodes[0])
+        follower = nodes[(cluster.leaders(0)[0] + 1) % 3]
+        follower.stop()
+        clocks.advance(3000)
+        follower.start()
+        wait_record(follower, DAY_S + 3000)
