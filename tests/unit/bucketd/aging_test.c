@@ -465,9 +465,8 @@ int main(void)
         tcase, a_suspend_is_reported_within_a_minute_and_a_corrected_clock_ends_that, 0, WAYS);
     tcase_add_test(tcase, small_jumps_add_up_to_a_reported_delay);
     tcase_add_loop_test(tcase, a_busy_stream_has_its_delay_reported_without_a_gap, 0, 2 * WAYS);
-    tcase_add_test(tcase, a_delay_is_reported_behind_a_segment_without_events);
-    tcase_add_loop_test(tcase, events_go_on_time_however_often_the_bucket_restarts, 0, WAYS);
-    SLOW(tcase_add_loop_test(tcase, events_go_on_time_however_often_the_bucket_restarts, WAYS,
+    SLOW(tcase_add_test(tcase, a_delay_is_reported_behind_a_segment_without_events));
+    SLOW(tcase_add_loop_test(tcase, events_go_on_time_however_often_the_bucket_restarts, 0,
                              6 * WAYS));
     SLOW(tcase_add_loop_test(tcase, events_age_through_restarts_before_retention_is_turned_on, 0,
                              2));
