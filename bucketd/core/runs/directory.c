@@ -33,6 +33,7 @@ struct need {
 };
 
 static void on_name(void *ctx, const char *name);
+static bool has_stamp(const struct runs *runs, const struct run_header *header);
 static bool fits(const struct found *found, const struct run_file *file);
 static bool has_chain(const struct segments *segments, const struct run_header *header);
 static bool sum_families(struct segments *segments, const struct run *run, uint32_t *ret_sum);
@@ -82,9 +83,7 @@ static void on_name(void *ctx, const char *name)
         found->runs->damaged++;
         return;
     }
-    /* Without a stamp in segments/erased, all erasures wait, and compaction visits every run. */
-    const uint32_t stamp = found->runs->stamp;
-    const bool is_outdated = file->header.has_copies && stamp != 0 && file->header.stamp != stamp;
+    const bool is_outdated = !has_stamp(found->runs, &file->header);
     if (is_outdated)
         run_log_outdated(found->runs, file->header.id.from, file->header.id.to);
     if (is_outdated || !fits(found, file)) {
@@ -100,6 +99,17 @@ static void on_name(void *ctx, const char *name)
         *last = (struct run){.from = header->id.from, .to = header->id.to};
     }
     run_add_file(last, file);
+}
+
+/* Without a stamp in segments/erased, all erasures wait, and compaction visits every run. A run
+ * with a stamp may then lack content that this log keeps. It stays if an older version has stamped
+ * it, so that an upgrade rebuilds nothing, or if it may be the only copy of lost events. */
+static bool has_stamp(const struct runs *runs, const struct run_header *header)
+{
+    if (!header->has_copies || header->stamp == runs->stamp)
+        return true;
+    const bool is_needed = runs->segments->lacks_data || runs->segments->holed;
+    return runs->stamp == 0 && ((header->stamp & RUN_STAMP_BIT) == 0 || is_needed);
 }
 
 /* The log's hash chain proves that the log has the same events, however often its files were

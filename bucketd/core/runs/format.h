@@ -76,10 +76,11 @@ static inline uint64_t run_next_edition(uint64_t edition, uint32_t random)
  * carried out. segments/erased has the same, and a start drops a file with another stamp, such as
  * one from a copy of the directory. Version 0.6.0 drops a file whose stamp is below a segment's
  * number, so the highest bit is set. */
+#define RUN_STAMP_BIT 0x40000000U
 #define RUN_STAMP_MAX 0x7fffffffU
 static inline uint32_t run_stamp_of(struct span fingerprints)
 {
-    return (crc32c(0, fingerprints.ptr, fingerprints.len) & RUN_STAMP_MAX) | 0x40000000U;
+    return (crc32c(0, fingerprints.ptr, fingerprints.len) & RUN_STAMP_MAX) | RUN_STAMP_BIT;
 }
 
 struct run_entry {
