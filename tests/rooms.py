@@ -83,7 +83,7 @@ ROOMS = {
     "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/groups bucketd/core/index bucketd/core/log"
                         " bucketd/core/holds/file.h bucketd/core/runs/file.h bucketd/core/runs/format.h"
                         " bucketd/core/tables/file.h bucketd/core/tables/format.h bucketd/core/tables/load.h"
-                        " bucketd/readonly",
+                        " bucketd/core/deletion bucketd/readonly",
     "supervisor/operator": "supervisor/node supervisor/files proto/client common/cli",
     "supervisor/client": "supervisor/operator proto/client common/cli",
     "supervisor/backup": "supervisor/node supervisor/files supervisor/operator bucketd/core/env.h bucketd/core/log"

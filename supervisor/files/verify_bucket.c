@@ -19,6 +19,7 @@
 #include "supervisor/files/table_files.h"
 #include "supervisor/files/running.h"
 #include "supervisor/files/verify_bucket.h"
+#include "supervisor/files/verify_erased.h"
 #include "supervisor/files/verify_index.h"
 #include "supervisor/files/verify_positions.h"
 #include "supervisor/files/verify_streams.h"
@@ -37,6 +38,7 @@ struct walk {
     struct verify_streams *streams;
     struct verify_positions positions;
     struct emptied_events emptied;
+    struct verify_erased erased;
     uint64_t *next_seq;  /* by partition */
     bool hole;           /* events before this one are missing: counts may have gone on */
     struct index *index; /* of this segment; NULL: none to compare */
@@ -116,6 +118,10 @@ enum err verify_bucket(struct verify_bucket *out)
     enum err err = walk.disk->ops->list(walk.disk, "segments", numbers_each, &numbers);
     if (err == ERR_OK || err == ERR_NOTFOUND)
         err = walk_segments(&walk, &numbers);
+    const uint64_t last_idx = walk.hole ? UINT64_MAX : walk.before.last_idx;
+    const char *wrong = verify_erased_end(&walk.erased, walk.segment, last_idx, &walk.segment);
+    if (err == ERR_OK && wrong != NULL)
+        index_problem(&walk, "%s", wrong);
     if (err == ERR_OK) {
         run_files_verify(walk.disk, &walk.emptied, on_wrong_run, &walk);
         table_files_verify(walk.disk, on_wrong_table, &walk);
@@ -164,6 +170,8 @@ static enum err walk_segments(struct walk *walk, const struct buf *numbers)
     struct newest_record newest;
     enum err recorded = wal_newest_read(walk->disk, &walk->salt, &newest);
     walk->disk_id = recorded == ERR_OK ? newest.disk_id : 0;
+    if (walk->disk_id != 0 && !walk->out->running)
+        verify_erased_begin(&walk->erased, walk->disk, &walk->config, walk->disk_id);
     uint64_t next = 0, end = recorded == ERR_OK ? newest.segment + 1 : walk->out->had_log;
     enum err err = ERR_OK;
     while (count > 0 && data_size(walk, list[count - 1], NULL) == ERR_NOTFOUND)
@@ -428,6 +436,7 @@ static void check_event(struct walk *walk, const struct event_view *event, uint3
     if (wrong != NULL)
         problem(walk, offset, "the event has %s", wrong);
     check_stream(walk, event, offset);
+    verify_erased_on_event(&walk->erased, event);
     if ((event->more & MORE_EMPTIED) != 0)
         emptied_events_add(&walk->emptied, event->partition, event->sequence);
     const char *missing = walk->index != NULL && !walk->index_bad
@@ -490,7 +499,7 @@ static void open_index(struct walk *walk, bool sealed)
     else if (err != ERR_OK && index_find_origin(walk->disk, &walk->salt) == ORIGIN_FOREIGN)
         index_problem(walk, "index files are of another data.evts; they are rebuilt at startup");
     else if (err != ERR_OK)
-        index_problem(walk, "index files are corrupt; they are rebuilt when a read needs them");
+        index_problem(walk, "index files are corrupt; a read or scrubbing will rebuild them");
     walk->index_bad = err != ERR_OK;
 }
 
@@ -512,7 +521,7 @@ static void check_names(struct walk *walk)
 {
     enum err err = index_names_check(walk->disk, &walk->salt);
     if (err != ERR_OK && err != ERR_NOTFOUND)
-        index_problem(walk, INDEX_NAMES_FILE " is corrupt; it is rebuilt when a read needs it");
+        index_problem(walk, INDEX_NAMES_FILE " is corrupt; a read or scrubbing will rebuild it");
 }
 
 /* The summary of the run of segments that begins here, or around here with the first. */
@@ -529,7 +538,7 @@ static void change_summary(struct walk *walk)
     if (err != ERR_OK)
         walk->summary = NULL;
     if (err != ERR_OK && err != ERR_NOTFOUND)
-        index_problem(walk, "the summary is corrupt; it is rebuilt when a read needs it");
+        index_problem(walk, "the summary is corrupt; a read or scrubbing will rebuild it");
 }
 
 /* --- problems --- */
