@@ -52,12 +52,6 @@ bool accept_loss(struct restore *restore, const char *dir, const struct wal_conf
     struct loss *loss = &restore->losses[wal->bucket];
     loss->lacks_end =
         copy_is_corrupt(buf_span(&choice->source->store.sums), wal->bucket, choice->segments - 1);
-    if (loss->lacks_end)
-        result_warn(
-            restore,
-            "bucket %u: its newest segment was corrupt, so a partition's last events may be "
-            "gone without a trace. New events reuse their versions and sequences",
-            wal->bucket);
     if (result.placeholders > 0 || loss->lacks_end)
         restore->intact_position = min_u64(restore->intact_position, loss->intact_position);
     choice->segments = result.segments;
@@ -95,7 +89,7 @@ static void tell(struct restore *restore, uint32_t bucket, const struct refill_r
     if (result->placeholders > 0)
         result_warn(restore,
                     "bucket %u: a lost schedule never fires, and a group may have acknowledged "
-                    "work whose result is lost",
+                    "work whose result is lost. A lost event that was pending or parked stays so",
                     bucket);
     if (result->streamless > 0)
         result_warn(restore,

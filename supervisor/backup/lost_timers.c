@@ -21,11 +21,11 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
-#include <xxhash.h>
 
 #include "bucketd/core/log/deletion.h"
 #include "common/cli/time_text.h"
 #include "common/json_quote.h"
+#include "common/name_hash.h"
 #include "common/partition_map.h"
 #include "common/stream_name.h"
 #include "proto/receipts.h"
@@ -173,7 +173,7 @@ static void on_event(struct lost_timers *timers, uint64_t idx, const struct even
 static struct timed_stream *find_or_add(struct lost_timers *timers, uint32_t partition,
                                         const struct uuid *key, struct span name)
 {
-    const uint64_t hash = XXH3_64bits_withSeed(name.ptr, name.len, partition);
+    const uint64_t hash = name_hash(partition, name);
     for (struct hash_entry *entry = hash_index_first(&timers->streams, hash); entry != NULL;
          entry = hash_index_next(entry)) {
         struct timed_stream *stream = (struct timed_stream *)entry;

@@ -60,6 +60,10 @@ void reconcile_note_end(struct restore *restore, uint32_t bucket, uint64_t reach
     if (loss->intact_position >= POSITION_FLOOR)
         time_text_print_zoned(loss->intact_position / POSITIONS_PER_MS, time);
     result_warn(restore,
+                "bucket %u: a partition's last events may be gone without a trace. New events "
+                "reuse their versions and sequences",
+                bucket);
+    result_warn(restore,
                 "bucket %u may lack deletions since %s, so erased or trimmed content may be "
                 "readable again. Repeat the erasures, whatever their receipts say, and the "
                 "schedules, XCFGSET and XGROUP commands of that time. Groups may deliver events "

@@ -6,8 +6,9 @@
  *   its stream is unknown, it goes to a new one, named `$lost-` and a random suffix.
  * - A lost trim is repeated by the next event that knows of it.
  * - Consumer groups are as lost_groups.h says.
- * - A prepare whose settlement is lost ends at the next checkpoint without open prepares. If there
- *   is none, it stays open, and the node asks for its outcome.
+ * - A prepare whose settlement is lost ends at the next event with a key of its parts, or at the
+ *   next checkpoint without open prepares. Otherwise it stays open, and the node asks for its
+ *   outcome.
  *
  * So versions and sequences have no gaps, and nothing downstream needs to know of the loss. No
  * entry gets a lower idx than it had, because the receipts of erasures name it. */

@@ -37,9 +37,16 @@ struct open_prepare {
     bool is_emptied;
 };
 
+/* The events that an open prepare has for one partition key. */
+struct open_part {
+    struct uuid transaction_id, key;
+    uint64_t count;
+};
+
 static enum err add_transaction(struct refill_log *log, const struct wal_entry *entry);
 static enum err add_prepare(struct refill_log *log, const struct wal_entry *entry);
 static enum err add_settled(struct refill_log *log, struct settled settled);
+static enum err end_overtaken(struct refill_log *log, const struct event_view *first);
 static enum err add_changes(struct refill_log *log, struct span changes);
 static enum err add_config(struct refill_log *log, const struct wal_entry *entry);
 static enum err add_copy(struct refill_log *log, struct span records);
@@ -71,6 +78,7 @@ void refill_log_release(struct refill_log *log)
     verify_streams_free(log->streams);
     lost_groups_release(&log->groups);
     buf_release(&log->open);
+    buf_release(&log->parts);
     buf_release(&log->records);
     buf_release(&log->deletes);
 }
@@ -229,6 +237,9 @@ void refill_log_limit_erasure(struct deletion *deletion, uint64_t next)
 
 enum err refill_log_add_event(struct refill_log *log, struct event_read *event)
 {
+    const enum err err = log->records.len == 0 ? end_overtaken(log, &event->view) : ERR_OK;
+    if (err != ERR_OK)
+        return err;
     if (!follow_trims(log, &event->view))
         return ERR_INVALID;
     if (event->acks.len > 0)
@@ -294,6 +305,12 @@ static enum err add_prepare(struct refill_log *log, const struct wal_entry *entr
         return err;
     BUF_PUSH(struct open_prepare, &log->open,
              ((struct open_prepare){prepare.transaction_id, prepare.position, prepare.emptied}));
+    struct span keys = prepare.keys;
+    for (struct rec_prepared_key key; rec_next_prepared_key(&keys, &key) == ERR_OK;) {
+        if (key.count > 0)
+            BUF_PUSH(struct open_part, &log->parts,
+                     ((struct open_part){prepare.transaction_id, key.partition_key, key.count}));
+    }
     if (prepare.emptied) {
         prepare_write_emptied(&log->records, &prepare, refill_log_state(log)->last_term, chain);
         err = add_copy(log, buf_span(&log->records));
@@ -317,11 +334,36 @@ static enum err add_settled(struct refill_log *log, struct settled settled)
         return add_changes(log, settled.changes);
     open[i] = open[count - 1];
     log->open.len -= sizeof *open;
+    struct open_part *parts = BUF_ITEMS(struct open_part, &log->parts);
+    for (size_t k = BUF_COUNT(struct open_part, &log->parts); k-- > 0;) {
+        if (!uuid_equal(&parts[k].transaction_id, &settled.transaction_id))
+            continue;
+        log->parts.len -= sizeof *parts;
+        parts[k] = parts[BUF_COUNT(struct open_part, &log->parts)];
+    }
     settled.changes = lost_groups_filter(&log->groups, settled.changes);
     settled_write_body(&log->records, &settled);
     const enum err err = refill_log_add_short(log, ENTRY_SETTLED, buf_span(&log->records));
     log->records.len = 0;
     return err;
+}
+
+/* A prepare locks its keys. So an entry with such a key, unless it is the intact part, shows that
+ * the prepare was settled in a gap. If it stayed open, the node would store the part after later
+ * events, or find some of its events stored, and keep the key locked for good. */
+static enum err end_overtaken(struct refill_log *log, const struct event_view *first)
+{
+    if (log->parts.len == 0)
+        return ERR_OK;
+    const struct uuid key = stream_name_key(&first->partition_key, first->stream);
+    for (size_t i = 0; i < BUF_COUNT(struct open_part, &log->parts); i++) {
+        const struct open_part part = BUF_ITEMS(struct open_part, &log->parts)[i];
+        if (uuid_equal(&part.key, &key) &&
+            (!uuid_equal(&part.transaction_id, &first->transaction_id) ||
+             part.count != first->count))
+            return add_settled(log, (struct settled){.transaction_id = part.transaction_id});
+    }
+    return ERR_OK;
 }
 
 static enum err add_changes(struct refill_log *log, struct span changes)

@@ -24,6 +24,7 @@ struct refill_log {
     struct verify_positions positions;
     struct lost_groups groups;
     struct buf open;             /* struct open_prepare */
+    struct buf parts;            /* struct open_part */
     struct buf records, deletes; /* scratch for the current entry */
     uint32_t emptied;            /* the current entry's events without content */
 };
