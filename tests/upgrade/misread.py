@@ -7,6 +7,7 @@ has nothing but the secret.
 `trial` runs three nodes under clients of its own. `finish` stops the nodes and checks that no acknowledged event is
 lost, doubled or moved. Clients may have seen only errors that allow a retry (RETRIED)."""
 
+import shutil
 import tempfile
 from pathlib import Path
 from typing import Any
@@ -163,6 +164,29 @@ def archive(content: bytes, retired: bytes, release: Release, build: str, port: 
             node.stop()
         for program in build, release.build():
             result.expect(restored_count(base, url, port, program, bare) == 3, "the bare key restores all")
+
+
+def generations(release: Release, build: str, port: int, result: Result) -> None:
+    """Restores a lost node from an archive with a misread key, and adds buckets. Each begins a generation."""
+    with tempfile.TemporaryDirectory(prefix="sierradb-upgrade-") as folder:
+        url, key = Path(folder, "archive"), write(Path(folder, "key"), KEY_FILES["above"])
+        with Node(Path(folder, "data"), port, archiving(url, key_file=key), build=release.build()) as node:
+            append_and_archive(node)
+            node.stop()
+            misread = key_ids(url)
+            shutil.rmtree(node.dir)
+            node.build = build
+            node.start(wait=False)
+            wait_for("the empty node waits", lambda: "archive restore" in status_of(node), every=0.1)
+            for count, command in enumerate((["archive", "restore"], ["cluster", "buckets", "8"]), 2):
+                node.cli(*command, "-d", node.dir)
+                node.wait_ready()
+                append_and_archive(node)
+                wait_archive_error(node, "the key without its comments restores nothing")
+                with node.client() as client:
+                    result.expect(client.ok("XLEN", "order-17") == count, f"all events are there after {command}")
+            node.stop()
+        result.expect(len(list(url.iterdir())) == 3 and key_ids(url) == misread, "all generations have the same key")
 
 
 def password(release: Release, build: str, port: int, result: Result) -> None:

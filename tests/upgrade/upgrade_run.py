@@ -134,6 +134,7 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             yield case("0.6.0/misread-shared-comment", release, misread.shared_comment, release, options.seed)
             for form, files in misread.archive_cases().items():
                 yield case(f"0.6.0/misread-key-{form}", release, misread.archive, *files, release)
+            yield case("0.6.0/misread-generations", release, misread.generations, release)
             yield case("0.6.0/misread-password", release, misread.password, release)
         case "mixed":
             release = BY_VERSION[options.release]
