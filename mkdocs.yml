@@ -75,6 +75,7 @@ nav:
       - Subscriptions: reference/subscriptions.md
       - Redis compatibility: reference/redis.md
       - Failover settings: reference/failover.md
+      - What a rescue changes: reference/rescue.md
       - Writing an adapter: reference/adapters.md
       - Command line: reference/command-line.md
       - Configuration: reference/configuration.md

@@ -1,7 +1,7 @@
 """Tests that `restore --accept-loss` lists exactly the transactions of which some events remain.
 
-A transaction over several keys has a part for each. The bucket of the last part stores the commit record, and any other
-logs its part twice: in a prepare, and as events. Bucket 0 is the one that the tests harm."""
+A transaction over several keys has a part for each. One part is the commit record, and any other is logged twice: in a
+prepare, and as events. Bucket 0 is the one that the tests harm."""
 
 import json
 import re
@@ -14,7 +14,11 @@ from support.commits import commit
 from support.node import wait_for
 
 ACCOUNT, OTHER_KEY, OTHER_BUCKET = stream("account"), stream("account", 2), stream("account", 1)
-STREAMS = {"one key": [ACCOUNT] * 3, "one bucket": [ACCOUNT, ACCOUNT, OTHER_KEY], "two buckets": [ACCOUNT, ACCOUNT, OTHER_BUCKET]}
+STREAMS = {
+    "one key": [ACCOUNT, ACCOUNT, ACCOUNT],
+    "one bucket": [ACCOUNT, ACCOUNT, OTHER_KEY],
+    "two buckets": [ACCOUNT, ACCOUNT, OTHER_BUCKET],
+}
 
 
 def write(start, streams, *, is_newest, config=CONFIG):
