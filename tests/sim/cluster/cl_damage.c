@@ -11,7 +11,6 @@ static void damage_index(struct cl_node *node, struct prng *prng);
 static void rot_at_rest(struct cl_node *node, struct prng *prng);
 static void rot(struct cl_node *node, struct prng *prng, const char *path, bool newest,
                 uint64_t end);
-static uint64_t last_batch(const struct cl_node *node, const char *path, uint64_t end);
 
 bool cl_damage_may_wipe(struct cl_node *node)
 {
@@ -75,7 +74,7 @@ void cl_files_find_log(struct cl_node *node, struct cl_files *ret_files)
 {
     cl_files_find(node, "data.evts", ret_files);
     while (ret_files->count > 0 &&
-           last_batch(node, ret_files->paths[ret_files->count - 1], UINT64_MAX) == 0)
+           cl_last_batch(node, ret_files->paths[ret_files->count - 1], UINT64_MAX) == 0)
         ret_files->count--;
 }
 
@@ -128,7 +127,7 @@ static void rot_at_rest(struct cl_node *node, struct prng *prng)
     uint64_t at = prng_chance(prng, 600000) ? newest : prng_below(prng, files.count);
     struct span durable = sim_disk_peek_durable(node->node.disk, files.paths[at]);
     rot(node, prng, files.paths[at], at == newest,
-        at == newest ? last_batch(node, files.paths[at], UINT64_MAX)
+        at == newest ? cl_last_batch(node, files.paths[at], UINT64_MAX)
                      : min_u64(files.sizes[at], durable.len));
 }
 
@@ -153,10 +152,11 @@ void cl_damage_near_end(struct cl_node *node)
         return;
     struct harm harm = {.len = 1};
     snprintf(harm.path, sizeof harm.path, "%s", files.paths[files.count - 1]);
-    uint64_t next = last_batch(node, harm.path, UINT64_MAX), at = last_batch(node, harm.path, next);
+    uint64_t next = cl_last_batch(node, harm.path, UINT64_MAX);
+    uint64_t at = cl_last_batch(node, harm.path, next);
     while (at > 0 && at + BATCH_MARK_BYTES == next) { /* it has no records */
         next = at;
-        at = last_batch(node, harm.path, next);
+        at = cl_last_batch(node, harm.path, next);
     }
     if (at == 0)
         return;
@@ -217,9 +217,8 @@ static void rot(struct cl_node *node, struct prng *prng, const char *path, bool 
     cluster->totals.rots++;
 }
 
-/* Where the last durable batch of a data file begins that ends by `end`; 0: there is none. A torn
- * header proves nothing about the batch before it, so only intact ones count. */
-static uint64_t last_batch(const struct cl_node *node, const char *path, uint64_t end)
+/* A torn header proves nothing about the batch before it, so only intact ones count. */
+uint64_t cl_last_batch(const struct cl_node *node, const char *path, uint64_t end)
 {
     const uint64_t segment = strtoull(path + strlen("segments/"), NULL, 10);
     const uint32_t base = durable_log_salt_base(&node->node.config, segment);

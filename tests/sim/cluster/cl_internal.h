@@ -137,6 +137,8 @@ void cl_damage_wipe(struct cl_node *node);
 void cl_lose_files(struct cl_node *node);
 /* ... both copies of its newest checkpoint are damaged. */
 void cl_lose_front(struct cl_node *node);
+/* Where the last durable batch of a data file begins that ends by `end`; 0: there is none. */
+uint64_t cl_last_batch(const struct cl_node *node, const char *path, uint64_t end);
 /* ... two neighbouring segments before the newest are lost, if there are so many: nothing can mend
  * that, but the replica knows its votes and its log's end. */
 void cl_lose_middle(struct cl_node *node);

@@ -1,11 +1,14 @@
-/* Files that are lost while a process is down, and fronts of newest segments that can't be read. */
+/* Files that are lost or cut short while a process is down, and fronts of newest segments that
+ * can't be read. */
 #include <stdio.h>
 
-#include "bucketd/core/log/format.h"
+#include "bucketd/core/log/batch.h"
 #include "tests/sim/cluster/cl_internal.h"
 
 static void lose_segment(struct cl_node *node, struct prng *prng);
 static void lose_log(struct cl_node *node, struct prng *prng);
+static void lose_end(struct cl_node *node, struct prng *prng);
+static uint64_t draw_cut(const struct cl_node *node, struct prng *prng, const char *path);
 
 void cl_lose_files(struct cl_node *node)
 {
@@ -13,6 +16,8 @@ void cl_lose_files(struct cl_node *node)
     cl_harm_review(node->cluster);
     if (prng_chance(prng, 150000))
         lose_log(node, prng);
+    else if (prng_chance(prng, 400000))
+        lose_end(node, prng);
     else
         lose_segment(node, prng);
 }
@@ -66,6 +71,50 @@ static void lose_log(struct cl_node *node, struct prng *prng)
     node->voter_idx = node->disk_id = 0;
     node->cluster->totals.lost_files++;
     oracle_on_damage(node->cluster->oracle, node->index, DAMAGE_WIPED);
+}
+
+/* The newest segment is cut short, as by a copy that broke off. */
+static void lose_end(struct cl_node *node, struct prng *prng)
+{
+    struct cl_files files, logged;
+    struct harm harm = {0};
+    cl_files_find(node, "data.evts", &files);
+    cl_files_find_log(node, &logged);
+    if (files.count == 0 || logged.count != files.count)
+        return;
+    snprintf(harm.path, sizeof harm.path, "%s", files.paths[files.count - 1]);
+    cl_harm_set_extent(node, &harm, true);
+    if (!cl_harm_is_allowed(node, &harm))
+        return;
+    const uint64_t size = draw_cut(node, prng, harm.path);
+    trace_line(&node->cluster->trace, "n%u: %s is cut at %lu", node->index, harm.path, size);
+    sim_disk_cut_file(node->node.disk, harm.path, size);
+    /* A repair gives the file another edition. An empty file counts as lost. */
+    if (size > 0) {
+        harm.offset = offsetof(struct segment_header, edition);
+        harm.len = sizeof(uint64_t);
+        memcpy(harm.bytes, sim_disk_peek(node->node.disk, harm.path).ptr + harm.offset, harm.len);
+    }
+    oracle_on_damage(node->cluster->oracle, node->index, DAMAGE_FORGOT);
+    cl_harm_add(node, &harm);
+    node->cluster->totals.lost_files++;
+}
+
+/* Returns a length that loses a durable batch with records: 0, a block's end, a batch's end, or any
+ * other. */
+static uint64_t draw_cut(const struct cl_node *node, struct prng *prng, const char *path)
+{
+    uint64_t end = UINT64_MAX, batch = cl_last_batch(node, path, end);
+    for (uint64_t steps = prng_range(prng, 1, 8); steps > 0 || batch + BATCH_MARK_BYTES == end;) {
+        end = batch;
+        batch = cl_last_batch(node, path, end);
+        steps -= steps > 0;
+        if (batch == 0)
+            return 0;
+    }
+    const uint64_t within = prng_range(prng, batch, end - 1);
+    const uint64_t sizes[] = {0, within - within % FORMAT_BLOCK, batch, batch, within, within};
+    return sizes[prng_below(prng, sizeof sizes / sizeof *sizes)];
 }
 
 void cl_lose_front(struct cl_node *node)

@@ -34,6 +34,7 @@ const char *const cl_plant_names[] = {
     [PLANT_CONFLICT_BEFORE_COMMIT] = "conflict-before-commit",
     [PLANT_WATERMARK_INCLUSIVE] = "watermark-inclusive",
     [PLANT_ROT_AS_TORN] = "rot-as-torn",
+    [PLANT_CUT_AS_TORN] = "cut-as-torn",
     [PLANT_READY_TOO_EARLY] = "ready-too-early",
     [PLANT_EMPTY_DISK_VOTES] = "empty-disk-votes",
     [PLANT_OFFSET_WITHOUT_SEGMENT] = "offset-without-segment",

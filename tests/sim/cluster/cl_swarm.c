@@ -377,6 +377,7 @@ static void suit_plant(struct cl_swarm *swarm, int plant)
     }
     swarm->faults[CL_DELETE] |=
         plant == PLANT_TABLE_DROPS_DELETED || plant == PLANT_TABLE_STALE_BELIEVED;
+    swarm->faults[CL_LOSE] |= plant == PLANT_CUT_AS_TORN;
     if (plant == PLANT_TABLE_LOST_AS_NONE)
         swarm->faults[CL_INDEX] = swarm->faults[CL_KILL] = true;
     if (plant == PLANT_TRUST_COMMITTED) {

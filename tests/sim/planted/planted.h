@@ -18,6 +18,7 @@ enum planted {
     PLANT_CONFLICT_BEFORE_COMMIT, /* a refusal that rests on uncommitted events is sent at once */
     PLANT_WATERMARK_INCLUSIVE,    /* the first uncommitted event is readable */
     PLANT_ROT_AS_TORN,            /* recovery truncates synced data that is corrupt */
+    PLANT_CUT_AS_TORN,            /* recovery takes a file that was cut short for a torn write */
     PLANT_READY_TOO_EARLY,        /* a restarted replica answers reads at once */
     PLANT_EMPTY_DISK_VOTES,       /* a replica keeps its vote after the loss of its disk */
     PLANT_OFFSET_WITHOUT_SEGMENT, /* sync progress compared as an offset, whatever the segment */
