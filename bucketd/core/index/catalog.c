@@ -398,7 +398,8 @@ static enum err build_index(struct segments *segments, uint32_t i, bool despite_
         ASSERT(rebuild.parts != NULL);
         rebuild.parts[rebuild.count++] = new_index(segments);
     }
-    bool whole = err == ERR_OK && result.problems == 0 && rebuild.count == 1;
+    /* The scan lets a missing footer pass if the next segment is missing, too. */
+    bool whole = err == ERR_OK && result.problems == 0 && result.sealed && rebuild.count == 1;
     if (!whole)
         segments->config.on_damage(segments->config.ctx, number);
     if (!whole && !despite_io && keeps_index(segments, number)) {
