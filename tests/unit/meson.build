@@ -172,6 +172,8 @@ unit_tests = [
     [bucket_core_lib, common_lib]],
   ['wal_lost', ['bucketd/wal_lost_test.c', 'bucketd/wal_support.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, common_lib]],
+  ['wal_end', ['bucketd/wal_end_test.c', 'bucketd/wal_support.c', 'bucketd/mem_disk.c'],
+    [bucket_core_lib, common_lib]],
   ['wal_cut', ['bucketd/wal_cut_test.c', 'bucketd/wal_support.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, common_lib]],
   ['wal_replica', ['bucketd/wal_replica_test.c', 'bucketd/wal_support.c', 'bucketd/mem_disk.c'],

@@ -428,8 +428,10 @@ static enum err run_get(struct events *events, struct query *query)
         reader_find(&events->scans, &query->reader, &query->event_id, 0, 1, &event);
     if (err != ERR_OK)
         return err;
-    if (event.partition != source->partition || event.sequence >= source->watermark)
+    if (event.partition != source->partition)
         return ERR_NOTFOUND;
+    if (event.sequence >= source->watermark) /* A lost end may hide that it is committed. */
+        return source->end_unknown ? ERR_CORRUPT : ERR_NOTFOUND;
     if (scans_withhold(&events->scans, &event))
         return ERR_CORRUPT;
     add_record(query, &event);
