@@ -58,7 +58,7 @@ class Facts:
 
     def add(self, event: Event) -> None:
         self.events.append(event)
-        self.last_versions[event.stream] = event.version
+        self.last_versions[event.stream] = max(event.version, self.last_versions.get(event.stream, -1))
 
     def by_stream(self) -> dict[str, list[Event]]:
         streams: dict[str, list[Event]] = {stream: [] for stream in self.last_versions}

@@ -19,6 +19,7 @@ from .story import FIELDS, GROUP
 
 PAGE = ("COUNT", 1000)
 VIEW_FIELDS = ("FIELDS", 3, "event_id", "event_name", "partition_sequence")
+PROBE = b"Probe"  # the type of the events that the oracle appends
 RETRY_S = 0.02
 UNEXPLAINED = "unexplained error"
 LARGE_BYTES = 20000  # Only a few of the events above this size are retried, and read by their ids.
@@ -162,6 +163,8 @@ class Oracle:
                 allowed[row.payload] -= 1
                 expect(allowed[row.payload] + (row.payload in self.facts.maybe_stored) >= 0,
                        f"invented: version {row.version} of {stream} is {row}")
+            if row.type == PROBE:  # Its append got an error, but a reader has seen it now.
+                self.facts.add(Event(stream, *row))
 
     def check_views(self) -> None:
         """Checks the reads across streams, each of which has an index or an order of its own."""
@@ -233,7 +236,7 @@ class Oracle:
         scheduling = {event.stream for event in self.facts.events if event.type == SCHEDULED}
         drafts = {stream: f"probe {next(self.numbers)};".encode() for stream in streams if stream not in scheduling}
         self.facts.maybe_stored |= set(drafts.values())
-        requests = [("ECOMMIT", "REQUEST", payload, "EVENT", stream, "Probe", payload)
+        requests = [("ECOMMIT", "REQUEST", payload, "EVENT", stream, PROBE, payload)
                     for stream, payload in drafts.items()]
         stored = {}
         for stream, reply in zip(drafts, self.ask(requests), strict=True):

@@ -11,20 +11,21 @@ from pathlib import Path
 from support.node import Node
 from support.resp import Error
 
-from .facts import BUCKETS, ERASED, SCHEDULED, Event, Facts, id_in_group, is_in_group, max_age_of
+from .facts import ERASED, SCHEDULED, Event, Facts, id_in_group, is_in_group, max_age_of
 from .oracle import Fault, Oracle, Row, expect
 from .story import GROUP
 from .table import Cell, Way
 
 RECORD_MARGIN = 200  # more than the bytes of a record around its id and its payload, with its batch's header
 # How `restore` names each effect.
-LISTED = {"lost events": r"Events lost: [1-9]|without a trace|end of its log is lost|starts empty",
-          "reused versions": r"reuses? (their|its|the) versions|starts empty",
+LISTED = {"lost events": r"Events lost: [1-9]|without a trace|end of its log is lost",
+          "reused versions": r"reuses? (their|its|the) versions",
           "lost deletions": r"deletions|erasures",
           "lost settings": r"XCFGSET",
           "lost schedules": r"warning:.*schedules",
           "groups that deliver again": r"[Gg]roups.*deliver.*again",
           "lost groups": r"XGROUP"}
+ALL_LOST = "is in none of the backups, and starts empty"
 
 
 def touched_events(cell: Cell, damaged: Path) -> set[Event]:
@@ -49,11 +50,14 @@ def touched_events(cell: Cell, damaged: Path) -> set[Event]:
 def rescue(cell: Cell, damaged: Node, rescued: Node) -> str:
     """Runs the manual's commands, and returns what `restore` printed."""
     backups = Path(damaged.dir).with_name("backups")
-    done = damaged.cli("backup", str(backups), "-d", damaged.dir, "--offline", "--rate", "0", check=False)
+    backup = ("backup", str(backups), "-d", damaged.dir, "--offline", "--rate", "0")
+    done = damaged.cli(*backup, check=False)
+    if cell.kind.way is Way.RESCUE and not any(backups.glob("2*")) and "meta.json" in done.stderr:
+        Path(damaged.dir, "meta.json").unlink()
+        done = damaged.cli(*backup, check=False)
     made = [str(path) for path in backups.glob("2*")]
     expect(made, f"no way out: backup --offline says {done.stderr}")
-    buckets = [int(cell.path.parts[1])] if len(cell.path.parts) > 1 else range(BUCKETS)
-    options = ["--accept-loss", ",".join(map(str, buckets))] if cell.kind.way is Way.ACCEPT_LOSS else []
+    options = ["--accept-loss", str(int(cell.path.parts[1]))] if cell.kind.way is Way.ACCEPT_LOSS else []
     done = rescued.cli("restore", *made, "-d", rescued.dir, *options, check=False)
     expect(done.returncode == 0, f"no way out: restore says {done.stderr}")
     return done.stdout + done.stderr
@@ -81,8 +85,11 @@ class Aftermath:
         if self.faults:
             raise Fault(*self.faults)
 
+    def is_listed(self, effect: str) -> bool:
+        return ALL_LOST in self.report or re.search(LISTED[effect], self.report) is not None
+
     def expect_listed(self, effect: str, example: object) -> None:
-        if not re.search(LISTED[effect], self.report):
+        if not self.is_listed(effect):
             self.faults.append(f"{effect} not listed: restore is silent on {example}")
 
     def find_lost(self) -> set[Event]:
@@ -129,7 +136,7 @@ class Aftermath:
                         if event not in lost]
         facts.due -= lost
         facts.trimmed = {event: change for event, change in facts.trimmed.items() if event not in lost}
-        if re.search(LISTED["reused versions"], self.report):
+        if self.is_listed("reused versions"):
             streams = facts.by_stream()
             for stream in {event.stream for event in lost}:
                 facts.last_versions[stream] = max((event.version for event in streams[stream]), default=-1)
@@ -146,7 +153,7 @@ class Aftermath:
     def repeat_settings(self) -> None:
         ages = self.oracle.read_max_ages()
         for stream, change in list(self.facts.retention.items()):
-            is_suspended = self.touched and " ".join(map(str, change.command)) in self.report
+            is_suspended = " ".join(map(str, change.command)) in self.report
             if ages.get(stream, 0) == max_age_of(change) or not (is_suspended or change.record in self.touched):
                 continue
             self.expect_listed("lost settings", change.command)

@@ -222,6 +222,10 @@ class Story:
 
     def end(self) -> None:
         if self.store.shape.is_killed:
+            # After a crash, the last moment's writes can't be told from torn ones (table.py). So each bucket ends with
+            # one that isn't among the facts: this event, and the open prepare.
+            self.clocks.advance(1)
+            self.ask(*self.request((stream_named("last", 1),)))
             with self.holding():
                 for node in self.running:
                     freeze(node.pid)  # so that no process is restarted, or told of another's end

@@ -6,7 +6,7 @@ segment that is being prepared, and `decider` for the newest one of the bucket t
     missing, empty
     cut-N, cut-within    the file ends after N blocks; in the middle of its last event, or of itself
     flip-N               one bit in block N is flipped. flip-end is in the last byte that isn't zero, and
-                         flip-deletion-N in a record of the deletion log
+                         flip-deletion-N in a record of the deletion log. A text has flip-byte-N
     older                it comes from a copy that was made a little earlier: for a segment, while that was active
     oldest               from a copy that was made before the first compaction
     newer                from a copy that was made after more events and another compaction
@@ -28,6 +28,7 @@ from .story import INTACT, Store, copy_tree
 BLOCK = 4096
 BLOCKS_MAX = 4  # of a derived file, unless all are asked for; a log is cut at every block
 FLIPS_MAX = 8  # of a log, likewise
+TEXTS, TEXT_FLIPS = ("meta.json", "boot"), 12  # These files have no checksum.
 DELETION = b'"streams":['
 PLACES = ("first", "middle", "previous", "newest", "next")
 BUCKET, SEGMENTS = "buckets/{bucket}", "buckets/{bucket}/segments"
@@ -38,7 +39,8 @@ class Way(enum.Enum):
     """The way out for a single node, from the table in docs/operate/backup.md, "Lost files"."""
 
     START = "start the node"
-    REMOVE = "remove the file, if the node says so"
+    REMOVE = "remove the file, if `verify` says so"
+    RESTORE = "restore a backup, because nothing is left to rescue"
     RESCUE = "a rescue"
     ACCEPT_LOSS = "a rescue with --accept-loss"
 
@@ -50,7 +52,7 @@ class Kind(NamedTuple):
 
 
 KINDS = (
-    Kind("DIR", ".", Way.ACCEPT_LOSS),
+    Kind("DIR", ".", Way.RESTORE),
     Kind("meta.json", "meta.json", Way.RESCUE),
     Kind("boot", "boot", Way.REMOVE),
     Kind("lock", "lock", Way.START),
@@ -58,10 +60,10 @@ KINDS = (
     Kind("RUN", "run", Way.START),
     Kind("run-lock", "run/lock", Way.START),
     Kind("operator.key", "run/operator.key", Way.START),
-    Kind("BUCKETS", "buckets", Way.ACCEPT_LOSS),
+    Kind("BUCKETS", "buckets", Way.RESTORE),
     Kind("BUCKET", BUCKET, Way.ACCEPT_LOSS),
     Kind("SEGMENTS", SEGMENTS, Way.ACCEPT_LOSS),
-    Kind("newest", SEGMENTS + "/newest", Way.START),
+    Kind("newest", SEGMENTS + "/newest", Way.REMOVE),
     Kind("erased", SEGMENTS + "/erased", Way.START),
     Kind("erased.any", SEGMENTS + "/erased.any", Way.START),
     Kind("RUNS", SEGMENTS + "/runs", Way.START),
@@ -76,7 +78,8 @@ KINDS = (
       ("data.new", "index.eidx", "stream.sidx", "partition.pidx", "tag.tidx", "name.nidx", "groups", "holds")),
 )
 
-# The cells that no evidence can reveal, as regular expressions. The manual states each of these exceptions.
+# The cells that no evidence can reveal, as regular expressions. The manual states each of these exceptions, and
+# one more, which story.py steps around: after a crash, corruption of the very last writes looks like a torn write.
 EXCEPTIONS = {
     r"single-.*/DIR/(missing|empty|foreign)": "all of it is a new store, or another one",
     r".*/(DIR|BUCKETS|BUCKET|SEGMENTS)/(older|oldest)": "a whole log from an earlier day is what it was on that day",
@@ -107,7 +110,7 @@ class Cell(NamedTuple):
             os.truncate(path, self.offset)
         elif self.mishap.startswith("flip"):
             content = bytearray(path.read_bytes())
-            content[self.offset] ^= 1 << self.offset % 7
+            content[self.offset] ^= 1 << self.offset % (3 if path.name in TEXTS else 8)
             path.write_bytes(content)
         elif self.mishap == "empty" and path.is_file():
             os.truncate(path, 0)
@@ -186,6 +189,11 @@ def wounds(path: Path, chance: random.Random, is_thorough: bool) -> Iterator[tup
     for block in blocks[1:] if is_log else some(BLOCKS_MAX)[1:]:
         yield f"cut-{block}", block * BLOCK
     yield "cut-within", used - 500 if is_log else used // 2
+    if path.name in TEXTS:
+        offsets = [at for at, byte in enumerate(content) if byte not in b" \n"]
+        digits = [at for at in offsets if content[at:at + 1].isdigit()]  # Their flips may leave the file well-formed.
+        for at in offsets if is_thorough else sorted(chance.sample(digits, TEXT_FLIPS)):
+            yield f"flip-byte-{at}", at
     for block in some(FLIPS_MAX if is_log else BLOCKS_MAX):
         start = block * BLOCK
         # Most of a short block is padding, so the bit is among the bytes before that.

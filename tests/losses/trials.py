@@ -10,7 +10,7 @@ In the end, an erasure must become `gone`, and then no file may have anything th
 
 import contextlib
 import random
-import shutil
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -66,24 +66,24 @@ class Trial:
     def try_single(self) -> None:
         top, way = Path(self.node.dir), self.cell.kind.way
         touched = touched_events(self.cell, top)
-        is_clean, _ = self.node.verify()
-        may_need_rescue = not is_clean and way in (Way.RESCUE, Way.ACCEPT_LOSS)
-        if may_need_rescue:
+        is_clean, verdict = self.node.verify()
+        is_rescuable = way is Way.RESCUE or way is Way.ACCEPT_LOSS and not is_clean
+        if is_rescuable:
             copy_tree(top, self.folder / "unstarted")
         trouble = None
         with self.noting():
             trouble = self.try_damaged()
-            expect(not trouble or not is_clean, f"not named: verify finds nothing, but {trouble}")
+            self.expect_named(trouble, is_clean)
         self.node.kill()
-        if may_need_rescue and (trouble or self.faults or not self.node.verify()[0]):
+        if is_rescuable and (trouble or self.faults or not self.node.verify()[0]):
             # An operator may rescue the directory as it is, or after a start has shown the loss.
             if self.faults or self.chance.choice([False, True]):
                 self.node.dir, self.facts = str(self.folder / "unstarted"), self.cell.store.facts.copy()
             self.try_rescue(touched)
-        elif self.faults:
+        elif self.faults or trouble and way is Way.RESTORE:
             return
         elif trouble:
-            expect(way is Way.REMOVE and "remove" in trouble, f"no way out: a start doesn't help: {trouble}")
+            expect(way is Way.REMOVE and re.search("[Rr]emove", verdict), f"no way out: a start doesn't help: {trouble}")
             remove(top / self.cell.path)
             expect(not (trouble := self.try_damaged()), f"no way out: {trouble}")
         self.stage += ", after a restart"
@@ -91,6 +91,10 @@ class Trial:
         self.start(self.node)
         self.check_gone()
         self.check_verified()
+
+    def expect_named(self, trouble: str | None, is_clean: bool) -> None:
+        """`verify` doesn't know the node's settings. If only those contradict meta.json, the start names the file."""
+        expect(not trouble or not is_clean or "meta.json" in trouble, f"not named: verify finds nothing, but {trouble}")
 
     def try_damaged(self) -> str | None:
         """Returns how the node refused to work, if it did."""
@@ -126,14 +130,17 @@ class Trial:
         self.start(self.nodes[LAGGING])
         try:
             self.start(self.node)
-            self.try_minority()
         except StartError as error:
-            expect(not self.node.verify()[0] or self.cell.kind.name in ("DIR", "meta.json"),
-                   f"not named: verify finds nothing, but the node doesn't start: {error}")
-            self.replace_node(str(error))
+            self.help_replica(f"the node doesn't start: {error}")
+        self.try_minority()
+        if self.refuses_files():
+            self.help_replica("the node refuses a log")
+            self.try_minority()
         self.stage = "with all nodes"
         self.start(self.nodes[INTACT])
-        self.await_healthy()
+        if problem := self.await_healthy(unless="hasn't got that node's data directory"):
+            self.help_replica(f"meta.json names another directory: {problem}")
+            self.await_healthy()
         with Oracle(self.node, self.facts, self.patience_s) as oracle:
             oracle.judge()
         self.check_gone()
@@ -150,16 +157,27 @@ class Trial:
                     oracle.check_streams()
                     return
 
-    def replace_node(self, refusal: str) -> None:
-        """Follows the manual for a node of a cluster that doesn't start."""
-        top = Path(self.node.dir)
-        if self.cell.kind.way is Way.REMOVE:
-            remove(top / self.cell.path)
+    def refuses_files(self) -> bool:
+        """Waits until each of the node's buckets has opened its log, or one has refused to."""
+        def has_refused() -> bool:
+            return "event=wal.refused" in self.node.log_text()
+
+        eventually(self.patience_s, lambda: not has_refused() and any(
+            process["state"] != "up" for process in self.node.status()["processes"]) and "never started: a bucket")
+        return has_refused()
+
+    def help_replica(self, trouble: str) -> None:
+        """Follows the manual where a cluster doesn't repair itself: a node without its meta.json is lost, and files of
+        another node or store must be removed."""
+        self.node.kill()
+        self.expect_named(trouble, self.node.verify()[0])
+        if self.cell.kind.name == "meta.json":
+            remove(Path(self.node.dir))
         else:
-            expect(self.cell.kind.name in ("DIR", "meta.json"), f"no way out: the node doesn't start: {refusal}")
-            shutil.rmtree(top)
+            expect(self.cell.kind.name == "boot" or self.cell.mishap in ("foreign", "peer"), f"no way out: {trouble}")
+            remove(Path(self.node.dir, self.cell.path))
+        Path(self.node.log_path).rename(self.folder / "refusal.log")
         self.start(self.node)
-        self.try_minority()
 
     def start(self, node: Node) -> None:
         """Waits until the node takes connections, which a damaged one does before it can serve."""
@@ -176,12 +194,19 @@ class Trial:
         node.start(wait=False)
         eventually(self.patience_s, complaint)
 
-    def await_healthy(self) -> None:
+    def await_healthy(self, unless: str | None = None) -> str | None:
+        """Waits until the cluster has no problem, or one with this text, which it returns. A link that has broken a few
+        times is reported for a while, and says nothing about files."""
+        found = []
+
         def complaint() -> object:
-            report = Cluster(self.nodes).report(VICTIM, check=False)
-            return report.get("state") != "ok" and f"not repaired: cluster status says {report.get('problems')}"
+            problems = Cluster(self.nodes).report(VICTIM, check=False).get("problems", ["no reply"])
+            found.extend(each for each in problems if unless and unless in each)
+            left = [each for each in problems if "keeps breaking" not in each]
+            return not found and left and f"not repaired: cluster status says {left}"
 
         eventually(self.patience_s, complaint)
+        return found[0] if found else None
 
     def check_gone(self) -> None:
         stream = stream_named("account")
