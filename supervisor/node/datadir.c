@@ -21,6 +21,8 @@
 #define NUMBER_STEP 100u
 /* Whoever reads JSON can hold them. In microseconds it is the year 2255. */
 #define NUMBER_MAX (1ull << 53)
+/* A file with a higher number is corrupt, and the node would soon run out of numbers. */
+#define NUMBER_START_MAX (NUMBER_MAX - UINT32_MAX)
 
 struct datadir {
     int lock_fd, run_lock_fd;
@@ -448,7 +450,7 @@ static enum err open_numbers(struct datadir *datadir, const char *dir, struct bu
     datadir->number_fd = open(name, O_RDWR | O_CREAT | O_CLOEXEC, 0644);
     enum err err = read_number(datadir->number_fd, name, &datadir->number, error);
     uint64_t clock = wall_us();
-    if (clock > datadir->number && clock < NUMBER_MAX)
+    if (clock > datadir->number && clock < NUMBER_START_MAX)
         datadir->number = clock;
     datadir->number_reserved = datadir->number;
     if (err == ERR_OK && !reserve_numbers(datadir))
@@ -467,11 +469,12 @@ static enum err read_number(int fd, const char *name, uint64_t *ret_number, stru
     if (len < 0)
         return fail(error, name, "open");
     uint64_t number = strtoull(text, &end, 10);
-    if (len != 0 && (len != 21 || end != text + 20 || *end != '\n')) {
+    const bool is_whole = len == 21 && end == text + 20 && *end == '\n';
+    if (len != 0 && (!is_whole || number > NUMBER_START_MAX)) {
         buf_printf(error,
-                   "%s: expected a number of 20 digits. Where this machine's clock is right, "
-                   "remove the file: the next start makes a new one from the time\n",
-                   name);
+                   "%s: expected a number of 20 digits, at most %llu. Where this machine's clock "
+                   "is right, remove the file: the next start makes a new one from the time\n",
+                   name, NUMBER_START_MAX);
         return ERR_CORRUPT;
     }
     *ret_number = number;

@@ -145,6 +145,20 @@ START_TEST(a_damaged_number_file_is_refused)
 }
 END_TEST
 
+START_TEST(a_number_beyond_the_range_is_refused)
+{
+    uint64_t ends[2];
+    take_numbers(1, ends);
+    char path[128];
+    snprintf(path, sizeof path, "%s/data/boot", root);
+    FILE *file = fopen(path, "w");
+    ck_assert(file != NULL && fputs("02001798883983127983\n", file) >= 0 && fclose(file) == 0);
+    struct datadir *datadir;
+    ck_assert_int_eq(datadir_open(&config, &datadir, &error), ERR_CORRUPT);
+    ck_assert_ptr_nonnull(strstr(error_text(), "remove the file"));
+}
+END_TEST
+
 /* Another process is refused; what it says is in `error`. */
 static void ck_locked(void)
 {
@@ -553,6 +567,7 @@ int main(void)
     tcase_add_test(tcase, numbers_grow_when_the_directory_was_lost);
     tcase_add_test(tcase, numbers_grow_when_the_clock_goes_back);
     tcase_add_test(tcase, a_damaged_number_file_is_refused);
+    tcase_add_test(tcase, a_number_beyond_the_range_is_refused);
     tcase_add_test(tcase, a_second_node_is_refused_by_pid);
     tcase_add_test(tcase, a_run_directory_belongs_to_one_node);
     tcase_add_test(tcase, a_first_start_that_failed_is_tried_again);
