@@ -10,6 +10,7 @@
 
 #include "common/assert.h"
 #include "common/config_keys.h"
+#include "common/crc32c.h"
 #include "common/generation.h"
 #include "common/resources.h"
 #include "common/data_format.h"
@@ -28,6 +29,7 @@ static void create_meta(struct meta *meta, const struct config *config);
 static struct uuid make_cluster_id(const struct config *config);
 static void set_cluster_id(struct meta *meta, const struct uuid *cluster_id);
 static void set_cluster_name(struct meta *meta, const struct config *config);
+static json_int_t node_checksum(uint64_t index, const struct roster_entry *entry);
 static enum err take_format(struct meta *meta, const char *path, struct buf *error);
 static enum err take_content(struct meta *meta, const char *path, struct buf *error);
 static enum err take_numbers(struct meta *meta, const char *path, struct buf *error);
@@ -219,6 +221,7 @@ void meta_on_roster(struct meta *meta)
                                  (json_int_t)entry->version, "directory",
                                  (json_int_t)entry->directory, "address", entry->address, "removed",
                                  entry->removed);
+        json_object_set_new(node, "crc", json_integer(node_checksum(i, entry)));
         json_array_append_new(nodes, node);
         if (entry->zone[0] == '\0')
             continue;
@@ -342,6 +345,14 @@ static struct uuid make_cluster_id(const struct config *config)
 
 /* --- The file's content --- */
 
+/* The list of nodes spreads by gossip, so one flipped bit here could make the whole cluster refuse
+ * another node. The checksum is optional: versions without it drop it when they change the list. */
+static json_int_t node_checksum(uint64_t index, const struct roster_entry *entry)
+{
+    const uint64_t numbers[] = {index, entry->version, entry->directory, entry->removed};
+    return crc32c(0, numbers, sizeof numbers);
+}
+
 static enum err take_content(struct meta *meta, const char *path, struct buf *error)
 {
     enum err err = take_format(meta, path, error);
@@ -451,6 +462,11 @@ static enum err take_nodes(struct meta *meta, const char *path, struct buf *erro
         entry.version = (uint64_t)version;
         entry.directory = (uint64_t)directory;
         entry.removed = removed != 0;
+        const json_t *crc = json_object_get(json_array_get(nodes, i), "crc");
+        if (crc != NULL && json_integer_value(crc) != node_checksum((uint64_t)index, &entry)) {
+            buf_printf(error, "%s: nodes: entry %zu is corrupt: its checksum is wrong\n", path, i);
+            return ERR_CORRUPT;
+        }
         roster_take(&meta->roster, (uint32_t)index, &entry);
     }
     meta->directory = (uint64_t)own;
