@@ -66,6 +66,11 @@ void groups_on_request(struct consumers *consumers, uint32_t link, const struct 
 void groups_answer_count(struct consumers *consumers, uint32_t link,
                          const struct msg_group_req *req)
 {
+    if (consumers->ledger->lost) {
+        request_fail(consumers->events->env, link, req->req_id, ERR_READ,
+                     "can't read the stream's groups and retention: stored data is corrupt");
+        return;
+    }
     size_t first;
     struct msg_group_reply reply = {
         .req_id = req->req_id,
