@@ -83,7 +83,7 @@ class Trial:
         elif self.faults or trouble and way is Way.RESTORE:
             return
         elif trouble:
-            expect(way is Way.REMOVE and re.search("[Rr]emove", verdict), f"no way out: a start doesn't help: {trouble}")
+            expect(way is Way.REMOVE and re.search("[Rr]emove", verdict), f"no way out: after a start, {trouble}")
             remove(top / self.cell.path)
             expect(not (trouble := self.try_damaged()), f"no way out: {trouble}")
         self.stage += ", after a restart"
@@ -93,8 +93,10 @@ class Trial:
         self.check_verified()
 
     def expect_named(self, trouble: str | None, is_clean: bool) -> None:
-        """`verify` doesn't know the node's settings. If only those contradict meta.json, the start names the file."""
-        expect(not trouble or not is_clean or "meta.json" in trouble, f"not named: verify finds nothing, but {trouble}")
+        """`verify` knows neither the node's settings nor its cluster. If only those contradict meta.json, the node
+        names the file or the directory."""
+        is_told = self.cell.kind.name in ("meta.json", "DIR") and re.search("meta.json|data directory", trouble or "")
+        expect(not trouble or not is_clean or is_told, f"not named: verify finds nothing, but {trouble}")
 
     def try_damaged(self) -> str | None:
         """Returns how the node refused to work, if it did."""
@@ -138,8 +140,8 @@ class Trial:
             self.try_minority()
         self.stage = "with all nodes"
         self.start(self.nodes[INTACT])
-        if problem := self.await_healthy(unless="hasn't got that node's data directory"):
-            self.help_replica(f"meta.json names another directory: {problem}")
+        if problem := self.await_healthy(unless=self.lasting_problem()):
+            self.help_replica(problem)
             self.await_healthy()
         with Oracle(self.node, self.facts, self.patience_s) as oracle:
             oracle.judge()
@@ -160,18 +162,26 @@ class Trial:
     def refuses_files(self) -> bool:
         """Waits until each of the node's buckets has opened its log, or one has refused to."""
         def has_refused() -> bool:
-            return "event=wal.refused" in self.node.log_text()
+            return "event=bucket.open_failed" in self.node.log_text()
 
         eventually(self.patience_s, lambda: not has_refused() and any(
             process["state"] != "up" for process in self.node.status()["processes"]) and "never started: a bucket")
         return has_refused()
 
+    def lasting_problem(self) -> str | None:
+        """Returns the words of `cluster status` for a problem that no other replica can repair in this cell."""
+        if self.cell.kind.name == "meta.json":
+            return f"says that it is node {VICTIM}, but hasn't got that node's data directory"
+        if self.cell.kind.way is Way.ACCEPT_LOSS and (self.cell.place, self.cell.mishap) == ("next", "newer"):
+            return "is corrupt"  # The log has a hole, with entries that the others have never had.
+        return None
+
     def help_replica(self, trouble: str) -> None:
-        """Follows the manual where a cluster doesn't repair itself: a node without its meta.json is lost, and files of
-        another node or store must be removed."""
+        """Follows the manual where a cluster doesn't repair itself: it replaces the node, or removes the files
+        that the node refuses."""
         self.node.kill()
         self.expect_named(trouble, self.node.verify()[0])
-        if self.cell.kind.name == "meta.json":
+        if self.lasting_problem():
             remove(Path(self.node.dir))
         else:
             expect(self.cell.kind.name == "boot" or self.cell.mishap in ("foreign", "peer"), f"no way out: {trouble}")
