@@ -26,7 +26,7 @@ struct inventory_job {
     struct bucket *bucket;
     struct format_salt salt; /* names the job's first segment */
     uint64_t disk_id;
-    uint32_t count;
+    uint32_t node, count;
     struct segment_inventory found[INDEX_SUMMARY_SEGMENTS];
     bool has_summary;
 };
@@ -57,7 +57,7 @@ static bool lacks_indexes(const struct bucket *bucket)
 {
     struct format_salt salt = bucket->salt;
     salt.segment = min_u64(bucket->segments.unchecked, INDEX_SUMMARY_SEGMENTS) - 1;
-    return !segment_inventory_take(bucket->env->disk, &salt).has_index;
+    return !segment_inventory_take(bucket->env->disk, &salt, bucket->wal_config.node).has_index;
 }
 
 static struct inventory_job *job_new(struct bucket *bucket)
@@ -73,6 +73,7 @@ static struct inventory_job *job_new(struct bucket *bucket)
                                   .bucket = bucket,
                                   .salt = bucket->salt,
                                   .disk_id = wal_disk_id(bucket->wal),
+                                  .node = bucket->wal_config.node,
                                   .count = (end - 1) % INDEX_SUMMARY_SEGMENTS + 1};
     job->salt.segment = end - job->count;
     return job;
@@ -83,7 +84,7 @@ static void job_work(struct job *base, struct disk *disk)
     struct inventory_job *job = (struct inventory_job *)base;
     struct format_salt salt = job->salt;
     for (uint32_t i = 0; i < job->count; i++, salt.segment++)
-        job->found[i] = segment_inventory_take(disk, &salt);
+        job->found[i] = segment_inventory_take(disk, &salt, job->node);
     job->has_summary = index_summary_exists(disk, &job->salt, job->disk_id);
 }
 

@@ -129,8 +129,8 @@ enum err segments_open(struct segments *segments, const struct wal_recovery *rec
     segments->unchecked = (uint32_t)recovery->unchecked;
     for (uint32_t i = segments->unchecked; i < older; i++) {
         const struct format_salt salt = segments_salt(segments, segments->list[i].number);
-        const struct segment_inventory found =
-            segment_inventory_take(segments->config.env->disk, &salt);
+        const struct segment_inventory found = segment_inventory_take(
+            segments->config.env->disk, &salt, wal_settings(segments->config.wal)->node);
         if (has_files(segments, &segments->list[i], &found))
             continue;
         log_info(segments->config.env->log, "index.rebuild", "segment=%lu remaining=%lu",
@@ -357,18 +357,19 @@ struct rebuild {
 };
 
 static bool keeps_index(const struct segments *segments, uint64_t number);
+static bool is_stray(const struct segments *segments, uint64_t number);
 static void rebuild_drop(struct rebuild *rebuild);
 static void rebuild_entry(void *ctx, const struct wal_entry *entry);
 static void rebuild_cut(void *ctx, uint64_t from_idx);
 
-/* A read that fails may succeed the next time. */
+/* A read that fails may succeed the next time. No entry of a stray segment is believed. */
 static enum err scan_for_index(struct rebuild *rebuild, uint64_t number,
                                struct wal_scan_result *ret_result)
 {
     struct segments *segments = rebuild->segments;
     struct format_salt salt = segments_salt(segments, number);
     struct wal_scan scan = {.ctx = rebuild, .on_entry = rebuild_entry, .on_cut = rebuild_cut};
-    enum err err = ERR_IO;
+    enum err err = is_stray(segments, number) ? ERR_CORRUPT : ERR_IO;
     for (unsigned tries = 0; err == ERR_IO && tries < SCAN_TRIES; tries++) {
         rebuild_drop(rebuild);
         err = wal_scan_segment(segments->config.env->disk, number, &salt, &scan, ret_result);
@@ -433,12 +434,20 @@ static bool keeps_index(const struct segments *segments, uint64_t number)
     char dir[32];
     const struct format_salt salt = segments_salt(segments, number);
     struct index *index = NULL;
-    const bool is_kept = !wal_config_replicated(wal_settings(segments->config.wal)) &&
-                         index_open(segments->config.env->disk, wal_segment_dir(number, dir), &salt,
-                                    &index) == ERR_OK &&
-                         index_check_all(index) == ERR_OK;
+    const bool is_kept =
+        !wal_config_replicated(wal_settings(segments->config.wal)) && !is_stray(segments, number) &&
+        index_open(segments->config.env->disk, wal_segment_dir(number, dir), &salt, &index) ==
+            ERR_OK &&
+        index_check_all(index) == ERR_OK;
     index_free(index);
     return is_kept;
+}
+
+static bool is_stray(const struct segments *segments, uint64_t number)
+{
+    const struct format_salt salt = segments_salt(segments, number);
+    return segment_is_stray(segments->config.env->disk, &salt,
+                            wal_settings(segments->config.wal)->node);
 }
 
 static void rebuild_drop(struct rebuild *rebuild)
@@ -487,6 +496,8 @@ static void rebuild_cut(void *ctx, uint64_t from_idx)
 static bool has_files(struct segments *segments, struct segment *segment,
                       const struct segment_inventory *found)
 {
+    if (found->is_stray)
+        return false;
     if (found->has_edition) {
         segment->edition = found->edition;
         segment->has_edition = true;

@@ -7,16 +7,25 @@
  * it, or by the scrubber. */
 #include "bucketd/core/index/inventory.h"
 
+#include <stdlib.h>
+
 #include "bucketd/core/index/file.h"
-#include "bucketd/core/log/log.h"
+#include "bucketd/core/index/origin.h"
+#include "bucketd/core/log/segment.h"
 
 static bool file_exists(struct disk *disk, uint64_t segment, const char *name);
+static bool is_of_another(struct disk *disk, const struct format_salt *salt, uint32_t node);
+static bool chain_breaks_after(struct disk *disk, const struct format_salt *salt);
+static enum err read_first_chain(struct disk *disk, const struct format_salt *salt,
+                                 uint64_t *ret_chain);
 
-struct segment_inventory segment_inventory_take(struct disk *disk, const struct format_salt *salt)
+struct segment_inventory segment_inventory_take(struct disk *disk, const struct format_salt *salt,
+                                                uint32_t node)
 {
     struct segment_inventory found = {.has_index = true};
     struct segment_header header;
     found.data_err = wal_data_bytes(disk, salt->segment, &found.data_bytes);
+    found.is_stray = found.data_err == ERR_OK && segment_is_stray(disk, salt, node);
     found.has_edition = found.data_err == ERR_OK && wal_header_peek(disk, salt, &header) == ERR_OK;
     found.edition = found.has_edition ? header.edition : 0;
     for (unsigned i = 0; i < INDEX_FILES && found.has_index; i++)
@@ -28,6 +37,17 @@ struct segment_inventory segment_inventory_take(struct disk *disk, const struct 
     return found;
 }
 
+bool segment_is_stray(struct disk *disk, const struct format_salt *salt, uint32_t node)
+{
+    struct format_salt before = *salt, next = *salt;
+    before.segment--;
+    next.segment++;
+    if (!is_of_another(disk, salt, node))
+        return chain_breaks_after(disk, salt) && !is_of_another(disk, &next, node);
+    return chain_breaks_after(disk, salt) ||
+           (salt->segment > 0 && chain_breaks_after(disk, &before));
+}
+
 static bool file_exists(struct disk *disk, uint64_t segment, const char *name)
 {
     char path[INDEX_PATH_LEN_MAX];
@@ -36,4 +56,47 @@ static bool file_exists(struct disk *disk, uint64_t segment, const char *name)
         return false;
     disk->ops->close(disk, file);
     return true;
+}
+
+static bool is_of_another(struct disk *disk, const struct format_salt *salt, uint32_t node)
+{
+    struct segment_header header;
+    return wal_header_peek(disk, salt, &header) == ERR_OK && header.node != node;
+}
+
+/* Returns false if either segment can't tell. Reads and the scrubber find such corruption. */
+static bool chain_breaks_after(struct disk *disk, const struct format_salt *salt)
+{
+    char dir[32];
+    struct segment_footer footer;
+    struct format_salt next = *salt;
+    uint64_t chain = 0;
+    next.segment++;
+    if (origin_read_footer(disk, wal_segment_dir(salt->segment, dir), salt, &footer) != ERR_OK ||
+        wal_peek_chain(disk, next.segment, &chain) != ERR_OK || chain == footer.last_chain)
+        return false;
+    /* The peek checks no checksum, so it may have met a corrupt copy of the checkpoint. */
+    return read_first_chain(disk, &next, &chain) == ERR_OK && chain != footer.last_chain;
+}
+
+/* Reads the chain with which a segment begins, from an intact copy of its checkpoint. */
+static enum err read_first_chain(struct disk *disk, const struct format_salt *salt,
+                                 uint64_t *ret_chain)
+{
+    char path[48];
+    struct wal_reader reader;
+    wal_data_path(salt->segment, false, path);
+    enum err err = wal_reader_open(&reader, disk, path);
+    if (err != ERR_OK)
+        return err;
+    struct wal_front front;
+    struct buf what = {0};
+    uint64_t *next_seq = NULL;
+    err = wal_front_read(&reader, salt, NULL, &front, &next_seq, &what);
+    if (err == ERR_OK)
+        *ret_chain = front.checkpoint.last_chain;
+    free(next_seq);
+    buf_release(&what);
+    wal_reader_close(&reader);
+    return err;
 }

@@ -8,6 +8,7 @@
 struct segment_inventory {
     enum err data_err; /* the result of opening data.evts */
     uint64_t data_bytes;
+    bool is_stray;
     bool has_edition;
     uint64_t edition; /* the version of the segment's file, from its header */
     bool has_index;   /* All three index files exist. */
@@ -17,5 +18,11 @@ struct segment_inventory {
     bool lacks_terms;         /* The segment has tags, and their index file is missing. */
 };
 
-/* Blocks, and may run in a job. `salt` names the segment. */
-struct segment_inventory segment_inventory_take(struct disk *disk, const struct format_salt *salt);
+/* These block, and may run in a job. `salt` names the segment, and `node` is this node's index. */
+struct segment_inventory segment_inventory_take(struct disk *disk, const struct format_salt *salt,
+                                                uint32_t node);
+/* A *stray* segment has the right checksums, but doesn't fit into the log's hash chain. It comes
+ * from another replica, which ends its segments elsewhere, or from another log with the same
+ * cluster id: a cluster with the same name, or a copy that has gone its own way. If the chain
+ * breaks between two segments, the stray is the one of another node, or else the earlier one. */
+bool segment_is_stray(struct disk *disk, const struct format_salt *salt, uint32_t node);
