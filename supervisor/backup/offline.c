@@ -2,8 +2,8 @@
  * a *point* for each bucket, which says how much of its log the backup takes.
  *
  * 1. A shared lock on the node's lock file proves that no node runs, and keeps one from starting.
- * 2. meta.json gives the settings. If it is missing or corrupt, the first intact segment header
- *    gives the cluster's id and the counts instead.
+ * 2. meta.json gives the settings. If it is missing or corrupt, or all intact segment headers
+ *    contradict it, the first of those gives the cluster's id and the counts instead.
  * 3. Each bucket that has or had a log gets a point of the kind POINT_UNSURE, because no leader can
  *    say how much of that log is committed. */
 #include "supervisor/backup/offline.h"
@@ -25,7 +25,8 @@
 #include "supervisor/operator/explain.h"
 
 static bool lock_out(const char *dir);
-static bool find_header(const char *dir, struct segment_header *ret_header);
+static bool find_header(const char *dir, const struct meta *meta,
+                        struct segment_header *ret_header);
 static bool read_header(const char *path, struct segment_header *ret_header);
 static struct meta *meta_of(const char *dir, const struct segment_header *header);
 
@@ -37,7 +38,7 @@ bool offline_open(const char *dir, struct meta **ret_meta, bool *ret_guessed,
     if (!lock_out(dir))
         return false;
     enum err err = meta_read(dir, ret_meta, &error);
-    *ret_guessed = (err == ERR_NOTFOUND || err == ERR_CORRUPT) && find_header(dir, &header);
+    *ret_guessed = (err == ERR_NOTFOUND || err == ERR_CORRUPT) && find_header(dir, NULL, &header);
     if (*ret_guessed) {
         fprintf(stderr,
                 "sierradb: warning: %s/meta.json is %s: its settings are taken from the logs\n",
@@ -53,6 +54,16 @@ bool offline_open(const char *dir, struct meta **ret_meta, bool *ret_guessed,
         fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);
         buf_release(&error);
         return false;
+    }
+    ASSERT(*ret_meta != NULL);
+    if (!find_header(dir, *ret_meta, &header) && find_header(dir, NULL, &header)) {
+        fprintf(stderr,
+                "sierradb: warning: %s/meta.json contradicts the logs: its settings are taken "
+                "from them\n",
+                dir);
+        meta_close(*ret_meta);
+        *ret_meta = meta_of(dir, &header);
+        *ret_guessed = true;
     }
     for (uint32_t bucket = 0; bucket < (*ret_meta)->bucket_count; bucket++) {
         if (access(layout_bucket(dir, bucket).text, F_OK) == 0 ||
@@ -80,15 +91,20 @@ static bool lock_out(const char *dir)
     return false;
 }
 
-static bool find_header(const char *dir, struct segment_header *ret_header)
+/* Finds an intact header that agrees with `meta`, or any if that is NULL. */
+static bool find_header(const char *dir, const struct meta *meta, struct segment_header *ret_header)
 {
     char path[4096];
     snprintf(path, sizeof path, "%s/buckets", dir);
     FTS *walk = fts_open((char *[]){path, NULL}, FTS_LOGICAL | FTS_NOCHDIR, NULL);
     bool found = false;
     for (const FTSENT *entry; walk != NULL && !found && (entry = fts_read(walk)) != NULL;)
-        found =
-            strcmp(entry->fts_name, "data.evts") == 0 && read_header(entry->fts_path, ret_header);
+        found = strcmp(entry->fts_name, "data.evts") == 0 &&
+                read_header(entry->fts_path, ret_header) &&
+                (meta == NULL || (uuid_equal(&ret_header->cluster_id, &meta->cluster_id) &&
+                                  ret_header->node == meta->node_index &&
+                                  ret_header->bucket_count == meta->bucket_count &&
+                                  ret_header->partition_count == meta->partition_count));
     if (walk != NULL)
         fts_close(walk);
     return found;
