@@ -135,14 +135,29 @@ void resp_command(struct buf *out, const struct span args[], size_t count)
         resp_command_add(out, args[i]);
 }
 
+/* An import writes a dozen of these for each event, so this does without printf. */
+static void add_header(struct buf *out, char type, size_t number)
+{
+    char text[24];
+    char *at = text + sizeof text;
+    *--at = '\n';
+    *--at = '\r';
+    do {
+        *--at = (char)('0' + number % 10);
+        number /= 10;
+    } while (number > 0);
+    *--at = type;
+    buf_append(out, at, (size_t)(text + sizeof text - at));
+}
+
 void resp_command_head(struct buf *out, size_t count)
 {
-    buf_printf(out, "*%zu\r\n", count);
+    add_header(out, '*', count);
 }
 
 void resp_command_add(struct buf *out, struct span arg)
 {
-    buf_printf(out, "$%zu\r\n", arg.len);
+    add_header(out, '$', arg.len);
     buf_append_span(out, arg);
     buf_append(out, "\r\n", 2);
 }
