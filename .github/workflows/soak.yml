@@ -15,5 +15,5 @@ jobs:
     with:
       mode: --soak
       jobs: >-
-        ["cluster", "crash", "simulation", "endurance", "threads", "sanitizers", "sanitizers2", "plants", "models",
-        "mutations", "fuzzers", "analysis", "platforms", "containers"]
+        ["cluster", "crash", "losses", "collisions", "simulation", "endurance", "threads", "sanitizers", "sanitizers2",
+        "plants", "models", "mutations", "fuzzers", "analysis", "platforms", "containers"]

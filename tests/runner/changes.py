@@ -11,9 +11,9 @@ import subprocess
 
 from .step import ROOT, Step
 
-ALWAYS = ["lint", "tidy", "docs"]
-BUCKETD = "unit tsan sim fuzz crash wire promises upgrade instructions symbols"
-NETD = "unit tsan sim fuzz wire promises clients adapter redis-suite example instructions symbols"
+ALWAYS = ["lint", "tidy", "docs", "collisions-uses"]
+BUCKETD = "unit tsan sim fuzz crash losses collisions wire promises upgrade instructions symbols"
+NETD = "unit tsan sim fuzz collisions wire promises clients adapter redis-suite example instructions symbols"
 
 # The first pattern that matches a path counts; `*` also matches `/`. A path that none matches touches every step.
 # `wire:TEXT` stands for the files of wire tests that contain this text.
@@ -44,27 +44,29 @@ TOUCHES = [
     ("webd/*", "web wire:http.address upgrade"),
     ("bucketd/core/raft/*", f"{BUCKETD} cluster model"),
     ("bucketd/core/repair/*", f"{BUCKETD} cluster"),
-    ("bucketd/readonly/*", "unit wire promises crash upgrade symbols"),
+    ("bucketd/readonly/*", "unit wire promises crash losses upgrade symbols"),
     ("bucketd/*", BUCKETD),
     ("netd/peers/*", f"{NETD} cluster upgrade"),
     ("netd/cluster/*", f"{NETD} cluster upgrade"),
     ("netd/discovery/*", f"{NETD} cluster"),
     ("netd/routing/*", f"{NETD} cluster crash"),
     ("netd/*", NETD),
-    ("supervisor/*", "unit wire promises crash upgrade symbols"),
+    ("supervisor/*", "unit wire promises crash losses upgrade symbols"),
     ("archived/*", "unit sim fuzz wire:archive crash promises upgrade cluster symbols"),
     ("deploy/common.sh", None),
     ("deploy/packages.txt", None),
     ("deploy/example-flights", "example"),
     ("deploy/*", "platforms image upgrade wire:deploy"),
     ("tests/unit/*", "unit tsan fuzz instructions"),
-    ("tests/sim/*", "sim"),
+    ("tests/sim/*", "sim collisions"),
+    ("tests/collisions/*", "collisions unit"),
+    ("tests/losses/*", "losses"),
     ("tests/fuzz/*", "fuzz"),
     ("tests/crash/*", "crash"),
     ("tests/cluster/image*", "image"),
     ("tests/cluster/*", "cluster upgrade image"),
     ("tests/upgrade/*", "upgrade"),
-    ("tests/promises/*", "promises"),
+    ("tests/promises/*", "promises collisions"),
     ("tests/web/*", "web"),
     ("tests/wire/*", "wire"),
     ("tests/clients/*", "clients"),

@@ -72,6 +72,23 @@ def crash() -> list[Step]:
     ]
 
 
+def losses() -> list[Step]:
+    return [on(RELEASE, "losses", SCENARIOS, f"tests/losses/run {SEED_AND_PORT}", load=Load.WORKERS)]
+
+
+def collisions() -> list[Step]:
+    """The suites run on programs whose hashes of names have two bits, or none."""
+    run, options = "tests/collisions/run", f"--verbose {SEED}"
+    return [
+        on(RELEASE, "collisions-promises", SEEDS, f"{run} promises {SEED_AND_PORT} --seconds 300 --nodes 3",
+           load=WAITING),
+        on(RELEASE, "collisions-sim", SEEDS, f"{run} sim {options} --seeds 100", load=BACKGROUND),
+        on(RELEASE, "collisions-nodes", SEEDS, f"{run} sim --nodes {options} --seeds 50", load=BACKGROUND),
+        on(RELEASE, "collisions-workers", SEEDS, f"{run} sim --workers {options} --seeds 50", load=BACKGROUND),
+        on(RELEASE, "collisions-all", SEEDS, f"{run} --bits 0 sim {options} --seeds 50", load=BACKGROUND),
+    ]
+
+
 def wire() -> list[Step]:
     return [
         steps.wire("wire-release", RELEASE, needs=("install-s3",)),
@@ -103,6 +120,7 @@ def sanitizers() -> list[Step]:
         on(SANITIZERS, "cluster-asan", SCENARIOS, f"tests/cluster/run --quick {SEED_AND_PORT}",
            selection=["node-killed", "grow", "erased"]),
         on(SANITIZERS, "upgrade-asan", SCENARIOS, "tests/upgrade/run --quick"),
+        on(SANITIZERS, "losses-asan", SCENARIOS, f"tests/losses/run --sample 40 {SEED_AND_PORT}"),
         on(SANITIZERS, "example-asan", CASES, "tests/example --fraction 0.02"),
     ]
 
@@ -233,9 +251,10 @@ def tsan(programs: list[str]) -> list[Step]:
                           needs=(build.name,)) for program in programs)]
 
 
-JOBS = {job.__name__: job for job in (cluster, endurance, crash, wire, clients, threads, sanitizers, sanitizers2,
-                                      libraries, adapter, plants, simulation, models, protocols, mutations, units,
-                                      fuzzers, analysis, platforms, containers)}
-FULL = ["cluster", "crash", "wire", "clients", "libraries", "adapter", "simulation", "units"]
+JOBS = {job.__name__: job for job in (cluster, endurance, crash, losses, collisions, wire, clients, threads,
+                                      sanitizers, sanitizers2, libraries, adapter, plants, simulation, models,
+                                      protocols, mutations, units, fuzzers, analysis, platforms, containers)}
+FULL = ["cluster", "crash", "losses", "collisions", "wire", "clients", "libraries", "adapter", "simulation", "units"]
 # The jobs of FULL that draw their faults from the seed run in SOAK, too.
-SOAK = ["cluster", "crash", "simulation", *(name for name in JOBS if name not in (*FULL, "protocols"))]
+SOAK = ["cluster", "crash", "losses", "collisions", "simulation",
+        *(name for name in JOBS if name not in (*FULL, "protocols"))]
