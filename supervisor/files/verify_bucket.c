@@ -26,8 +26,6 @@
 #include "supervisor/files/whole_end.h"
 
 #define HELD_KEEP_BYTES (16u << 20)
-/* Nothing tells a later segments/newest from a log that has lost its end. */
-#define IF_LATER        "; if only segments/newest is from a later copy of the directory, remove it"
 #define OUTDATED        "has deleted content that the log has lost; stop the node and remove it"
 
 struct walk {
@@ -63,7 +61,7 @@ struct held_entry {
 
 static void numbers_each(void *ctx, const char *name);
 static enum err walk_segments(struct walk *walk, const struct buf *numbers);
-static void segments_missing(struct walk *walk, uint64_t first, uint64_t last, const char *help);
+static void segments_missing(struct walk *walk, uint64_t first, uint64_t last);
 static enum err data_size(struct walk *walk, uint64_t segment, uint64_t *ret_size);
 static enum err walk_running(struct walk *walk);
 static enum err walk_stopped(struct walk *walk);
@@ -183,7 +181,7 @@ static enum err walk_segments(struct walk *walk, const struct buf *numbers)
         if (data_size(walk, number, NULL) == ERR_NOTFOUND)
             continue;
         if (number > next)
-            segments_missing(walk, next, number - 1, "");
+            segments_missing(walk, next, number - 1);
         walk->segment = walk->salt.segment = number;
         if (next == 0 || number / INDEX_SUMMARY_SEGMENTS != (next - 1) / INDEX_SUMMARY_SEGMENTS)
             change_summary(walk);
@@ -195,22 +193,22 @@ static enum err walk_segments(struct walk *walk, const struct buf *numbers)
         next = number + 1;
     }
     if (err == ERR_OK && next < end)
-        segments_missing(walk, next, end - 1, next > 0 ? IF_LATER : "");
+        segments_missing(walk, next, end - 1);
+    walk->out->is_behind_record |= next > 0 && next < end;
     if (recorded == ERR_CORRUPT)
         index_problem(walk, "segments/newest is corrupt; it is rewritten at startup");
     return err;
 }
 
-static void segments_missing(struct walk *walk, uint64_t first, uint64_t last, const char *help)
+static void segments_missing(struct walk *walk, uint64_t first, uint64_t last)
 {
     walk->segment = first;
     walk->before_known = false;
     walk->hole = walk->out->end_damaged = true;
     if (first == last)
-        problem(walk, 0, "the file is missing%s", help);
+        problem(walk, 0, "the file is missing");
     else
-        problem(walk, 0, "the file is missing, and those of all segments up to %" PRIu64 "%s", last,
-                help);
+        problem(walk, 0, "the file is missing, and those of all segments up to %" PRIu64, last);
 }
 
 static enum err data_size(struct walk *walk, uint64_t segment, uint64_t *ret_size)
@@ -550,7 +548,8 @@ static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const 
         walk->out->torn++; /* what an unfinished write left; a start removes it */
         return;
     }
-    problem(walk, offset, "%s%s", what, strcmp(what, WAL_END_UNREACHED) == 0 ? IF_LATER : "");
+    problem(walk, offset, "%s", what);
+    walk->out->is_behind_record |= strcmp(what, WAL_END_UNREACHED) == 0;
     if (offset <= FORMAT_BLOCK)
         walk->out->harmless++; /* what the other copy tells, or the segment before */
     else

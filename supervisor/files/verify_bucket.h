@@ -35,6 +35,7 @@ struct verify_bucket {
     uint64_t problems;
     uint64_t harmless;           /* the problems that a start repairs in any case */
     bool end_damaged;            /* the newest segment is corrupt or missing */
+    bool is_behind_record;       /* the log has less than segments/newest records */
     bool foreign;                /* the newest segment is another bucket's, node's or cluster's */
     struct verify_problem *list; /* the first VERIFY_PROBLEMS_MAX problems */
     size_t list_count;

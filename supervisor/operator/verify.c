@@ -289,6 +289,11 @@ static void print_effects(const struct verify *verify)
         const struct verify_bucket *bucket = &verify->buckets[i];
         if (bucket->problems > 0)
             printf("After a start, bucket %" PRIu32 ": %s.\n", bucket->bucket, effect_of(bucket));
+        /* Nothing tells a later record from a log that has lost its end. */
+        if (bucket->is_behind_record)
+            printf("If nothing was lost, and only %s/segments/newest is from a later copy of the "
+                   "directory, stop the node and remove that file.\n",
+                   bucket->dir);
     }
 }
 

@@ -168,7 +168,7 @@ def test_a_record_from_a_later_copy_is_named_and_can_be_removed(start, copies, s
     node = node_on(start, copies.early)
     shutil.copy(getattr(copies, source) / NEWEST, Path(node.dir, NEWEST))
     is_clean, report = node.verify()
-    assert not is_clean and "if only segments/newest is from a later copy of the directory, remove it" in report
+    assert not is_clean and f"{NEWEST} is from a later copy of the directory, stop the node and remove" in report
     start_and_expect_loss(node)
     with node.client() as client:
         assert client.cmd("EGET", copies.last_early_id) is not None
