@@ -236,7 +236,7 @@ static bool read_told_setting(const struct correction *correction,
 static enum err write_setting(struct refill_log *log, const struct timed_stream *stream,
                               const struct rec_stream_retention *setting)
 {
-    const uint64_t first = refill_log_stream(log, stream->partition, name_of(stream))->first;
+    const struct verify_stream ends = *refill_log_stream(log, stream->partition, name_of(stream));
     struct buf name = {0};
     struct buf data = {0};
     struct buf deletes = {0};
@@ -249,11 +249,15 @@ static enum err write_setting(struct refill_log *log, const struct timed_stream 
     buf_printf(&data,
                ",\"first\":%" PRIu64 "}],\"max_len\":%" PRIu64 ",\"max_age\":%" PRIu64
                ",\"acked\":%s}",
-               first, setting->max_len, setting->max_age_s, setting->acked ? "true" : "false");
+               ends.first, setting->max_len, setting->max_age_s, setting->acked ? "true" : "false");
     const size_t metadata_len = data.len;
     buf_printf(&data, "{\"rule\":\"restore\"}");
-    deletion_write(&deletes,
-                   &(struct deletion){.stream = name_of(stream), .partition_key = stream->key});
+    if (ends.next_version > 0)
+        deletion_write(&deletes, &(struct deletion){.stream = name_of(stream),
+                                                    .partition_key = stream->key,
+                                                    .next = ends.next_version,
+                                                    .first_before = ends.first,
+                                                    .first = ends.first});
     extensions_add_retention(&extensions, &(struct retention_change){.retention = *setting,
                                                                      .partition_key = stream->key,
                                                                      .stream = name_of(stream)});

@@ -52,10 +52,14 @@ void reconcile_note_end(struct restore *restore, uint32_t bucket, uint64_t reach
 {
     struct loss *loss = &restore->losses[bucket];
     char time[TIME_TEXT_LEN] = "its last event";
-    loss->lacks_end |= backup_says(&restore->buckets[bucket], "the end of its log is lost");
+    const struct choice *choice = &restore->buckets[bucket];
+    /* Most replicas that may lag don't, so only the operator's option makes that a loss. */
+    const bool may_lag = backup_says(choice, "may lack its last events");
+    loss->lacks_end |= backup_says(choice, "the end of its log is lost") ||
+                       (may_lag && (restore->accepts[bucket] || restore->truncates[bucket]));
     if (!loss->has_gap)
         loss->intact_position = reached;
-    if (!loss->lacks_end && !backup_says(&restore->buckets[bucket], "may lack its last events"))
+    if (!loss->lacks_end && !may_lag)
         return;
     if (loss->intact_position >= POSITION_FLOOR)
         time_text_print_zoned(loss->intact_position / POSITIONS_PER_MS, time);

@@ -12,7 +12,9 @@ from pathlib import Path
 
 import pytest
 from shared.rescues import CONFIG, add, copy_of, corrupt, find, listed, rescue, roll, stream
+from support import ids
 from support.groups import PARKED, Group
+from support.growth import GrowingCluster
 from support.node import wait_for
 from support.resp import as_dict
 
@@ -440,3 +442,70 @@ def test_a_lost_event_that_is_pending_holds_no_worker_up(start, tmp_path, how):
                 return any(fields.get("payload") == b"new 0" for _, fields in found)
 
             wait_for(f"{key} delivers the new job", gets_new_job, every=0.05)
+
+
+@pytest.mark.slow
+def test_a_node_that_has_lost_its_settings_does_not_deny_them(victim):
+    """The stream is written after the loss, so its events can be read."""
+    name = stream("late")
+    with victim.start().client() as client:
+        add(client, name)
+        client.ok("XCFGSET", name, "MAXAGE", DAY_S)
+    victim.stop()
+    lose(victim, "snapshots")
+    with victim.start().client() as client:
+        assert client.ok("XLEN", name) == 1
+        assert client.cmd("XINFO", "STREAM", name).code == "READERR"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("how", ["directory", "snapshots"])
+def test_an_evicted_setting_does_not_return(start, tmp_path, how):
+    """Beyond 4,096 empty streams with a setting, a bucket evicts these into its log, and snapshots lack them."""
+    names = [f"{{{JOBS}}}-{number}" for number in range(4200)]
+    victim = start(CONFIG)
+    with victim.client() as client:
+        for command in ("XADD", "*", "event_name", "Noted"), ("XCFGSET", "MAXAGE", DAY_S), ("XTRIM", "MAXLEN", 0):
+            client.pipeline([(command[0], name, *command[1:]) for name in names])
+        wait_for("settings are evicted", lambda: len(find(victim, '"rule":"MAXAGE')) >= 100, every=0.1)
+        roll(victim, client)
+        path, offset = find(victim, '"rule":"MAXAGE')[0]
+        evicted = re.findall(rb'"stream":"([^"]*)"', path.read_bytes()[:offset])[-1].decode()
+        client.ok("XCFGSET", evicted, "PERSIST")
+        add(client, stream("other"), LOST)
+        roll(victim, client)
+        roll(victim, client)
+    victim.stop()
+    lose(victim, how)
+    node, said = rescue(victim, start, tmp_path, "--accept-loss", 0)
+    suspended = {shlex.split(line)[1] for line in listed(said, SUSPENDED)}
+    assert evicted in suspended and not listed(said, "repeated from a snapshot")
+    with node.start().client() as client:
+        client.pipeline([("XADD", name, "*", "event_name", "Noted") for name in names])
+        infos = client.pipeline([("XINFO", "STREAM", name) for name in names])
+        assert {name for name, info in zip(names, infos, strict=True) if "max-age" not in as_dict(info)} == suspended
+
+
+@pytest.mark.slow
+def test_a_replica_that_may_have_lagged(start, next_port, tmp_path):
+    cluster = GrowingCluster(start, next_port)
+    first = cluster.first
+    first.stop()
+    first.config |= {"deletion.streams": "*"}
+    with first.start().client() as client:
+        add(client, KEPT)
+        client.ok("XCFGSET", KEPT, "MAXAGE", DAY_S)
+        for partition in 0, 1:
+            add(client, ids.stream_in_partition("other", partition), "the last")
+    first.cli("cluster", "add", "-d", first.dir)
+    second = cluster.make(1).start()
+
+    def count_filled():
+        return sum(any(b"the last" in Path(path).read_bytes() for path in log) for log in second.segments().values())
+
+    wait_for("the second node has both logs", lambda: count_filled() == 2, every=0.1)
+    second.stop()
+    _, said = rescue(second, start, tmp_path, "--accept-loss", "0,1", config=first.config)
+    assert listed(said, SUSPENDED) == {f"XCFGSET {KEPT} MAXAGE {DAY_S}"} and "may lack deletions" in said
+    _, said = rescue(second, start, tmp_path, config=first.config)
+    assert SUSPENDED not in said and "may lack deletions" in said
