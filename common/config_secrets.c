@@ -1,7 +1,8 @@
 /* Reads cluster.secret_file and network.password_file, by the rule of common/secret_file.h.
  *
  * The configuration keeps each secret as it is written, which is what older nodes and clients
- * present. netd accepts the bare secret too. A line that is a comment is never kept.
+ * present. netd accepts the bare secret too. A comment is kept only if its file has nothing else,
+ * and an older version may have run the store with it.
  *
  * Where a line may be meant otherwise than it is read, the configuration gets a note for the
  * operator. Notes and errors name lines by their numbers, and never quote them. */
@@ -19,6 +20,13 @@
 #define FILE_BYTES_MAX   65536U
 #define SECRET_BYTES_MAX 4096U
 
+#define COMMENT_IS_SECRET                                                                          \
+    "is a comment, but counts as the secret, because the file has nothing else and an older "      \
+    "version created this store. Anybody who knows the comment is let in: change to a real secret"
+#define LINE_HAS_MORE                                                                              \
+    "has blanks or a comment beside the secret, which versions up to 0.6.0 take for a part of "    \
+    "it. Both forms are accepted: remove them once no node or client uses the whole line"
+
 /* A file, and the fields of the configuration that its lines go to. */
 struct source {
     const char *section, *name, *path;
@@ -31,6 +39,7 @@ static enum err read_text(const struct config *config, const struct source *sour
                           struct buf *text, struct buf *error);
 static enum err take_secrets(struct config *config, const struct source *source, struct span text,
                              struct buf *error);
+static unsigned take_comments(struct span text, struct secret_line *lines, unsigned count_max);
 static bool copy_secret(const struct secret_line *line, char **field);
 static const char *find_doubt(const struct secret_line *line, unsigned count);
 static void note_comments(struct config *config, const struct source *source, struct span text);
@@ -151,6 +160,9 @@ static enum err take_secrets(struct config *config, const struct source *source,
     unsigned count = 0;
     while (count <= count_max && secret_file_next(&reader, &lines[count]))
         count++;
+    const bool has_only_comments = count == 0;
+    if (has_only_comments && config->secrets.takes_comment)
+        count = take_comments(text, lines, count_max);
     if (count == 0)
         return config_refuse(config, error, source->section, source->name,
                              "a secret, got only comments or blank lines in '%.150s': add one. If "
@@ -173,12 +185,29 @@ static enum err take_secrets(struct config *config, const struct source *source,
                                  SECRET_BYTES_MAX, lines[i].number, source->path);
         const bool is_bare = strlen(i == 0 ? *source->secret : *source->old) == lines[i].bare.len;
         add_note(config, source, lines[i].number,
-                 is_bare ? find_doubt(&lines[i], count)
-                         : "has blanks or a comment beside the secret, which versions up to 0.6.0 "
-                           "take for a part of it. Both forms are accepted: remove them once no "
-                           "node or client uses the whole line");
+                 has_only_comments ? COMMENT_IS_SECRET
+                 : is_bare         ? find_doubt(&lines[i], count)
+                                   : LINE_HAS_MORE);
     }
     return ERR_OK;
+}
+
+/* Takes the lines as older versions did. Returns their number, or 0 if those refused the file. */
+static unsigned take_comments(struct span text, struct secret_line *lines, unsigned count_max)
+{
+    unsigned count = 0;
+    for (unsigned number = 1; text.len > 0; number++) {
+        struct span line = lines_take(&text);
+        const struct span bare = secret_line_strip(line);
+        if (bare.len == 0)
+            continue;
+        if (number > count_max)
+            return 0;
+        while (line.len > 1 && line.ptr[line.len - 1] <= ' ')
+            line.len--;
+        lines[count++] = (struct secret_line){.bare = bare, .written = line, .number = number};
+    }
+    return count;
 }
 
 /* A line that isn't valid as it is written was refused by older versions, so only its bare secret

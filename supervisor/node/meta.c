@@ -236,6 +236,16 @@ void meta_on_roster(struct meta *meta)
     meta_raise_format(meta, meta->roster.is_even ? DATA_FORMAT_EVEN : DATA_FORMAT_GROWTH);
 }
 
+bool meta_is_of_older_version(const char *dir)
+{
+    char path[4096];
+    snprintf(path, sizeof path, "%s/meta.json", dir);
+    json_t *json = json_load_file(path, 0, NULL);
+    const bool is_older = json != NULL && json_object_get(json, "created_by") == NULL;
+    json_decref(json);
+    return is_older;
+}
+
 void meta_raise_format(struct meta *meta, uint64_t format)
 {
     ASSERT(format <= DATA_FORMAT); /* the programs of a node are of one version */
@@ -318,6 +328,7 @@ static void create_meta(struct meta *meta, const struct config *config)
                   (json_int_t)config->node.count, "index", (json_int_t)config->node.index,
                   "replication", "factor", (json_int_t)config->replication.factor, "logs");
     ASSERT(meta->json != NULL);
+    json_object_set_new(meta->json, "created_by", json_string(SIERRADB_VERSION));
     set_cluster_name(meta, config);
 }
 

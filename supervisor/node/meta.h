@@ -42,6 +42,8 @@ enum err meta_create_joined(const struct config *config, uint64_t directory,
 /* Reads and checks the file; `dir` must outlive *ret_meta. ERR_NOTFOUND: there is none. ERR_CONFIG:
  * of another format. ERR_CORRUPT, or ERR_IO for a lack of descriptors: *error says more. */
 enum err meta_read(const char *dir, struct meta **ret_meta, struct buf *error) MUST_CHECK;
+/* Tells whether the directory has a store that a version up to 0.6.0 created. */
+bool meta_is_of_older_version(const char *dir);
 void meta_close(struct meta *meta);
 
 /* This bucket's log has begun here (log_begun in proto/messages.def): if its directory is empty

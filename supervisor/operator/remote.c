@@ -30,6 +30,7 @@ bool remote_find_password(const struct options *options, struct config *config)
     const char *file = options_get(options, "password-file");
     const char *given = getenv("REDISCLI_AUTH");
     config_init(config);
+    config->secrets.takes_comment = true; /* The node decides whether that is its password. */
     bool done = true;
     if (file != NULL)
         done = set_password(config, "network.password_file", file, "--password-file", &error) &&

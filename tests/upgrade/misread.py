@@ -118,6 +118,23 @@ def shared_comment(release: Release, seed: int, build: str, port: int, result: R
         end(trial)
 
 
+def only_comment(release: Release, seed: int, build: str, port: int, result: Result) -> None:
+    """Upgrades a cluster whose template has left the secret out, and then gives it a real one."""
+    with trial_of(port, seed, result, config=SMALL, build=release.build()) as trial:
+        nodes, path = trial.cluster.nodes, write(Path(trial.base, "secret"), f"{COMMENT}\n\n")
+        for node in nodes:
+            node.config |= {"cluster.secret": "", "cluster.secret_file": path}
+        trial.begin()
+        for node in nodes:
+            restart(trial, node, build, "upgrade", {})
+            trial.expect("change to a real secret" in status_of(node), f"node {node.index} names the problem")
+        for secret, old in (COMMENT, SECRET), (SECRET, COMMENT), (SECRET, ""):
+            for node in nodes:
+                keys = {"cluster.secret_file": "", "cluster.secret": secret, "cluster.old_secret": old}
+                restart(trial, node, build, "rotation", keys)
+        end(trial)
+
+
 def restored_count(base: Path, url: Path, port: int, build: str, config: dict[str, Any]) -> int | str:
     """Returns the number of events that a restore has, or its error."""
     with Node(Path(tempfile.mkdtemp(dir=base), "data"), port, config, build=build, wait=None) as node:
@@ -200,7 +217,7 @@ def password(release: Release, build: str, port: int, result: Result) -> None:
             said = client.cli("run", "--connect", f"127.0.0.1:{port}", "--password-file", path, "PING", check=False)
             return said.stdout == "PONG\n"
 
-        for number, line in enumerate((f"  {SECRET}", f"{SECRET} # the shop", f"#{SECRET}", "short # one")):
+        for number, line in enumerate((f"  {SECRET}", f"{SECRET} # the shop", f"#{SECRET}", "short # one", COMMENT)):
             config = {"bucket.count": 1, "network.password_file": write(base / "password", line + "\n")}
             for server in release.build(), build:
                 with Node(base / f"data{number}", port, config, build=server, password=line) as node:

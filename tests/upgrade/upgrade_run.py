@@ -132,6 +132,7 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             for form in misread.CLUSTER_FILES:
                 yield case(f"0.6.0/misread-cluster-{form}", release, misread.cluster, form, release, options.seed)
             yield case("0.6.0/misread-shared-comment", release, misread.shared_comment, release, options.seed)
+            yield case("0.6.0/misread-only-comment", release, misread.only_comment, release, options.seed)
             for form, files in misread.archive_cases().items():
                 yield case(f"0.6.0/misread-key-{form}", release, misread.archive, *files, release)
             yield case("0.6.0/misread-generations", release, misread.generations, release)

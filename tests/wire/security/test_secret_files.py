@@ -3,6 +3,9 @@ tests/unit/archived/secret_files_test.c, and data of older versions in tests/upg
 
 A *bare* file has nothing but the secret. A node made with `wait=None` isn't started yet."""
 
+import json
+from pathlib import Path
+
 import pytest
 from support.archive import ARCHIVE_KEY, archiving, objects, state_of, wait_archive_error, wait_archived
 from support.certificate import Certificate, Secure
@@ -48,6 +51,19 @@ def test_check_config_refuses_a_comment_and_warns_of_a_doubt(tmp_path):
         code, said = check(key, f"#{SECRET}\n")
         assert code == 0 and f"warning: {key}: line 1 of" in said
     assert "comments don't count" in check("archive.key_file", f"{COMMENT}\n{SECRET}\n")[1]
+
+
+@pytest.mark.slow
+def test_only_a_store_of_an_older_version_keeps_a_comment_as_its_password(start, tmp_path):
+    node = start(ONE)
+    node.stop()
+    node.config["network.password_file"] = write(tmp_path / "password", f"{COMMENT}\n")
+    assert "got only comments" in node.cli("-d", node.dir, "--check-config", check=False).stderr
+    path = Path(node.dir, "meta.json")
+    meta = json.loads(path.read_text())
+    del meta["created_by"]
+    path.write_text(json.dumps(meta))
+    assert "change to a real secret" in node.cli("-d", node.dir, "--check-config").stderr
 
 
 @pytest.mark.slow
