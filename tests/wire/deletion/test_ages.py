@@ -124,14 +124,15 @@ def notes(node):
     return " ".join(node.cli("status", "-d", node.dir).stdout.split())
 
 
-def wait_record(node, since):
-    """Waits until the log has a record of ages in which the oldest events are at least `since` seconds old."""
+def records(node):
+    """Returns the oldest age, in seconds, of each record of ages at the end of the node's log."""
+    said = "".join(node.cli("dump", path, check=False).stdout for path in node.segments()[0][-2:])
+    return list(map(int, re.findall(r"the ages of events; (\d+) s", said)))
 
-    def oldest():
-        said = "".join(node.cli("dump", path, check=False).stdout for path in node.segments()[0][-2:])
-        return max(map(int, re.findall(r"the ages of events; (\d+) s", said)), default=0)
 
-    wait_for("the ages are saved", lambda: lengths(node) and oldest() >= since, every=0.1)
+def wait_record(node, age_s):
+    """Waits for a record with this age. A request wakes the bucket after its clocks have moved."""
+    wait_for("the ages are saved", lambda: lengths(node) and max(records(node), default=0) >= age_s, every=0.1)
 
 
 @pytest.mark.parametrize("stream", STREAMS)
@@ -169,18 +170,22 @@ def test_a_node_that_restarts_each_day_trims_on_time(start, clocks):
     wait_for("events of over 33 and 37.5 days are gone", lambda: all(map(int.__le__, lengths(node), (33, 37))))
 
 
-def test_rolling_restarts_lose_no_time(start, next_port, clocks):
-    """A follower is down for 50 minutes, in which no record of ages is due. It must get one when it returns."""
-    nodes = unstarted_cluster(partial(start, build=clocks.build), next_port, 3, CONFIG)
-    with Cluster(nodes) as cluster:
+def test_a_replica_that_returns_gets_the_current_ages(start, next_port, clocks):
+    """After a day, the next record of ages isn't due for an hour. A replica that led with the last one would lose the
+    time since then."""
+    with Cluster(unstarted_cluster(partial(start, build=clocks.build), next_port, 3, CONFIG)) as cluster:
         cluster.start()
-        append_to_both(nodes[0])
-        wait_record(nodes[0], 1)
+        first = cluster.nodes[0]
+        append_to_both(first)
+        wait_record(first, 1)
         clocks.advance(DAY_S)
-        wait_record(nodes[0], DAY_S)
-        waited(nodes[0])
-        follower = nodes[(cluster.leaders(0)[0] + 1) % 3]
+        wait_record(first, DAY_S)
+        waited(first)
+        index = cluster.leaders(0)[0]
+        leader, follower = cluster.nodes[index], cluster.nodes[(index + 1) % 3]
         follower.stop()
-        clocks.advance(3000)
+        append_to_both(leader)
+        before = len(records(leader))
         follower.start()
-        wait_record(follower, DAY_S + 3000)
+        wait_for("a new record", lambda: len(records(leader)) > before, every=0.1)
+        wait_record(follower, records(leader)[-1])
