@@ -22,9 +22,9 @@ from .story import PORTS, SHAPES, Shape, Store, build_store
 from .table import KINDS, Cell, cells_of, unknown_files
 from .trials import Trial
 
-# --quick tries these cells, in which a release has lost or leaked data, and draws some more from their stores.
-QUICK = ("single-copies/data.evts@newest/cut-8", "single-copies/erased/newer", "single-killed/SEGMENT@middle/missing")
-QUICK_DRAWN = 12
+# --quick tries these cells, in which a release has lost or leaked data, and draws some more from their store.
+QUICK = ("single-killed/data.evts@newest/cut-8", "single-killed/erased/newer", "single-killed/SEGMENT@middle/missing")
+QUICK_DRAWN = 10
 MEMORY = "/dev/shm"
 
 

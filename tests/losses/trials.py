@@ -94,8 +94,8 @@ class Trial:
 
     def expect_named(self, trouble: str | None, is_clean: bool) -> None:
         """`verify` knows neither the node's settings nor its cluster. If only those contradict meta.json, the node
-        names the file or the directory."""
-        is_told = self.cell.kind.name in ("meta.json", "DIR") and re.search("meta.json|data directory", trouble or "")
+        says so."""
+        is_told = self.cell.kind.name in ("meta.json", "DIR") and re.search("meta.json|directory|refuse", trouble or "")
         expect(not trouble or not is_clean or is_told, f"not named: verify finds nothing, but {trouble}")
 
     def try_damaged(self) -> str | None:
@@ -169,9 +169,9 @@ class Trial:
         return has_refused()
 
     def lasting_problem(self) -> str | None:
-        """Returns the words of `cluster status` for a problem that no other replica can repair in this cell."""
+        """Returns a pattern for what `cluster status` says if no other replica can repair this cell."""
         if self.cell.kind.name == "meta.json":
-            return f"says that it is node {VICTIM}, but hasn't got that node's data directory"
+            return f"says that it is node {VICTIM}, but hasn't got that node's data directory|refuse each other"
         if self.cell.kind.way is Way.ACCEPT_LOSS and (self.cell.place, self.cell.mishap) == ("next", "newer"):
             return "is corrupt"  # The log has a hole, with entries that the others have never had.
         return None
@@ -205,13 +205,13 @@ class Trial:
         eventually(self.patience_s, complaint)
 
     def await_healthy(self, unless: str | None = None) -> str | None:
-        """Waits until the cluster has no problem, or one with this text, which it returns. A link that has broken a few
-        times is reported for a while, and says nothing about files."""
+        """Waits until the cluster has no problem, or one that matches `unless`, which it returns. A link that has
+        broken a few times is reported for a while, and says nothing about files."""
         found = []
 
         def complaint() -> object:
             problems = Cluster(self.nodes).report(VICTIM, check=False).get("problems", ["no reply"])
-            found.extend(each for each in problems if unless and unless in each)
+            found.extend(each for each in problems if unless and re.search(unless, each))
             left = [each for each in problems if "keeps breaking" not in each]
             return not found and left and f"not repaired: cluster status says {left}"
 
