@@ -35,8 +35,7 @@
 
 #include <inttypes.h>
 
-#include "bucketd/core/holds/file.h"
-#include "bucketd/core/repair/aside.h"
+#include "bucketd/core/repair/reclaim_job.h"
 #include "bucketd/core/repair/reclaim_plan.h"
 
 #define NS_PER_S 1000000000ULL
@@ -73,11 +72,6 @@ static enum err terms_dropped(const struct reclaim *reclaim);
 static void place(struct reclaim *reclaim, uint64_t now);
 static void fail_segment(struct reclaim *reclaim, enum err err);
 static void start(struct reclaim *reclaim, enum reclaim_phase phase);
-static void work(struct job *job, struct disk *disk);
-static void announce(const struct reclaim *reclaim, struct disk *disk);
-static enum err note(struct reclaim *reclaim, struct disk *disk);
-static bool must_go_back(const struct reclaim *reclaim);
-static uint64_t find_oldest_prepare(const struct reclaim *reclaim, struct disk *disk);
 static void on_done(struct job *job);
 
 static uint64_t soon(const struct reclaim *reclaim, uint64_t now)
@@ -104,11 +98,12 @@ static uint64_t due_of_newest(const struct reclaim *reclaim, uint64_t now)
 
 void reclaim_init(struct reclaim *reclaim, const struct reclaim_config *config)
 {
-    *reclaim = (struct reclaim){.job = {.work = work, .done = on_done, .kind = JOB_BUILD},
-                                .config = *config,
-                                .due_ns = UINT64_MAX,
-                                .wait.link = PAGER_NO_LINK,
-                                .wal = *wal_settings(config->wal)};
+    *reclaim =
+        (struct reclaim){.job = {.work = reclaim_job_work, .done = on_done, .kind = JOB_BUILD},
+                         .config = *config,
+                         .due_ns = UINT64_MAX,
+                         .wait.link = PAGER_NO_LINK,
+                         .wal = *wal_settings(config->wal)};
 }
 
 void reclaim_release(struct reclaim *reclaim)
@@ -575,76 +570,6 @@ static void start(struct reclaim *reclaim, enum reclaim_phase phase)
     env_start_job(env, &reclaim->job);
 }
 
-_Static_assert(offsetof(struct reclaim, job) == 0, "a job is its reclaim");
-
-static void work(struct job *job, struct disk *disk)
-{
-    struct reclaim *reclaim = (struct reclaim *)job;
-    if (reclaim->phase == RECLAIM_EMPTY) {
-        reclaim->err = segment_compaction_piece(&reclaim->compaction, disk);
-        if (must_go_back(reclaim))
-            reclaim->back_from = find_oldest_prepare(reclaim, disk);
-        if (reclaim->err == ERR_OK && reclaim->compaction.state == COMPACTION_WRITTEN)
-            announce(reclaim, disk);
-    } else if (reclaim->phase == RECLAIM_RELEASE) {
-        segment_compaction_release(&reclaim->compaction);
-        reclaim->err = rewrite_remove(disk);
-    } else {
-        reclaim->err = note(reclaim, disk);
-    }
-}
-
-/* A failure is ignored. At worst, the next start looks at all deletions again. */
-static void announce(const struct reclaim *reclaim, struct disk *disk)
-{
-    const struct segment_compaction *compaction = &reclaim->compaction;
-    const struct erased_edition change = {compaction->segment, compaction->old_edition,
-                                          compaction->start.edition};
-    const enum err err = erased_announce(disk, &reclaim->wal, reclaim->disk_id, change);
-    (void)err;
-}
-
-static enum err note(struct reclaim *reclaim, struct disk *disk)
-{
-    /* Quarantined logs may have erased content too. They go only if this replica is intact, and the
-     * round fails otherwise. */
-    enum err err = reclaim->erases ? aside_remove_logs(disk, reclaim->is_whole) : ERR_OK;
-    if (err == ERR_OK)
-        err = rewrite_remove(disk); /* An earlier try may have failed. */
-    if (err != ERR_OK)
-        return err;
-    erased_complete_editions(&reclaim->goal, disk, &reclaim->wal);
-    if (reclaim->erases) {
-        /* A failure is ignored: the next start drops a run without the stamp, and no erasure may
-         * wait for that. */
-        const enum err stamped = run_erase_stamp(disk, reclaim->goal.stamp);
-        (void)stamped;
-    }
-    return erased_write(disk, &reclaim->wal, reclaim->disk_id, &reclaim->goal);
-}
-
-/* Whether the current segment is about to lose events whose prepares may still have content in
- * earlier segments. A round with erasures has emptied those already. */
-static bool must_go_back(const struct reclaim *reclaim)
-{
-    return reclaim->err == ERR_OK && reclaim->compaction.state == COMPACTION_WRITES &&
-           !reclaim->erases && reclaim->compaction.segment > reclaim->clear;
-}
-
-/* Returns the segment to go back to. That is at least the previous segment, which may end with
- * entries that were cut and repeated. */
-static uint64_t find_oldest_prepare(const struct reclaim *reclaim, struct disk *disk)
-{
-    const struct format_salt salt = wal_salt(&reclaim->wal, reclaim->compaction.segment - 1);
-    struct buf listed = {0};
-    struct wal_point end;
-    uint64_t segment = salt.segment;
-    if (holds_file_read(disk, &salt, &listed, &end) == ERR_OK && listed.len > 0)
-        segment = BUF_ITEMS(struct stored_hold, &listed)->segment;
-    buf_release(&listed);
-    return segment;
-}
-
 static void on_done(struct job *job)
 {
     struct reclaim *reclaim = (struct reclaim *)job;
@@ -662,7 +587,7 @@ static void on_done(struct job *job)
         begin_segment(reclaim, goes_back ? reclaim->back_from : reclaim->cursor.segment + 1);
         return;
     }
-    if (must_go_back(reclaim)) {
+    if (reclaim_must_go_back(reclaim)) {
         reclaim->back_end = reclaim->clear = reclaim->cursor.segment;
         reclaim->compaction.state = COMPACTION_NEEDLESS;
     }
