@@ -22,7 +22,8 @@ LISTED = {"lost events": r"Events lost: [1-9]|without a trace|end of its log is 
           "reused versions": r"reuses? (their|its|the) versions",
           "lost deletions": r"deletions|erasures",
           "lost settings": r"XCFGSET",
-          "lost schedules": r"warning:.*schedules",
+          "lost schedules": r"schedules? (are lost, and )?never fires?|Repeat .* schedules",
+          "schedules that fire again": r"warning:.*schedules",
           "groups that deliver again": r"[Gg]roups.*deliver.*again",
           "lost groups": r"XGROUP"}
 ALL_LOST = "is in none of the backups, and starts empty"
@@ -125,9 +126,10 @@ class Aftermath:
                 continue
             self.facts.maybe_stored.add(schedule.payload)
             row = self.rows.get((schedule.stream, 1))
-            if schedule in lost and schedule in self.facts.due or schedule not in lost and (
-                    row is None or row.type != ERASED):
+            if schedule in lost and schedule in self.facts.due:
                 self.expect_listed("lost schedules", schedule)
+            elif schedule not in lost and (row is None or row.type != ERASED):
+                self.expect_listed("schedules that fire again", schedule)
 
     def forget(self, lost: set[Event]) -> None:
         facts = self.facts
