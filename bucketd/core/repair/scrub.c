@@ -40,8 +40,8 @@ uint64_t scrub_turn(struct scrub *scrub, uint64_t now, uint64_t newest)
     if (now < scrub->next_ns)
         return scrub->next_ns;
     if (scrub->left == 0)
-        scrub->left = newest;
-    scrub->segment %= newest;
+        scrub->left = scrub->count = newest;
+    scrub->segment %= min_u64(scrub->count, newest);
     scrub->running = true;
     scrub->next_ns = now;
     if (scrub->config.segments != NULL)

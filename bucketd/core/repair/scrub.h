@@ -33,7 +33,8 @@ struct scrub {
     bool running;
     uint64_t next_ns;
     struct retry retry; /* of a piece that couldn't be read */
-    uint64_t left;    /* segments of this round */
+    uint64_t count;   /* segments of this round; those sealed meanwhile wait for the next */
+    uint64_t left;    /* those of them that aren't checked yet */
     uint64_t segment; /* at hand */
     bool replaced;    /* another file has taken its place while the job read it */
 

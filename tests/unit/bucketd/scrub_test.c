@@ -118,6 +118,20 @@ START_TEST(it_keeps_to_its_rate)
 }
 END_TEST
 
+/* The round begins at segment 1, so segment 0 is its last one. */
+START_TEST(a_growing_log_keeps_no_segment_out_of_a_round)
+{
+    struct search search;
+    search_begin(&search, 1);
+    data_of(&search, 0)->ptr[50] ^= 1;
+    ck_assert_uint_eq(scrub_turn(&search.scrub, search.now, search.newest - 1), UINT64_MAX);
+    search_round(&search);
+    ck_assert_uint_eq(search.damaged, 1);
+    data_of(&search, 0)->ptr[50] ^= 1;
+    search_end(&search);
+}
+END_TEST
+
 /* What the job reads is then neither the old file nor the new one. */
 START_TEST(a_segment_written_anew_is_begun_again)
 {
@@ -161,6 +175,7 @@ int main(void)
     TCase *tcase = tcase_create("scrub");
     tcase_add_test(tcase, each_changed_bit_is_found);
     tcase_add_test(tcase, it_keeps_to_its_rate);
+    tcase_add_test(tcase, a_growing_log_keeps_no_segment_out_of_a_round);
     tcase_add_test(tcase, a_segment_written_anew_is_begun_again);
     tcase_add_test(tcase, a_failed_read_is_tried_again);
     return run_case(tcase);
