@@ -46,7 +46,7 @@ def fixture_ask(node):
 
 def test_a_genuine_nng_socket_asks_for_the_status(node, ask):
     reply = ask(STATUS_REQ)
-    tag, version, state, cluster_id, directory, address, index, count, waits_for, problems, processes, _ = reply
+    tag, version, state, cluster_id, directory, address, index, count, waits_for, problems, processes, *_ = reply
     status = node.status()
     assert (tag, index, count, records(waits_for), records(problems)) == (STATUS_REPLY, 0, 1, [], [])
     assert {"version": version, "state": state, "dir": directory, "client_address": address}.items() <= status.items()

@@ -71,7 +71,8 @@ START_TEST(a_crash_at_any_operation_loses_nothing_acknowledged)
     for (uint64_t at = 1; !ended; at += test_stride()) {
         for (uint64_t seed = 0; seed < 5; seed++) {
             struct run *run = script_run();
-            run->mem->crash_at = at;
+            /* A fixed stride could meet the same operation of every flush. */
+            run->mem->crash_at = at + seed % test_stride();
             ended = script(run);
             uint64_t before = wal_last_idx(run->wal);
             run_move(run, mem_disk_crash(run->mem, seed == 4 ? at * 1000 + 7 : seed));
