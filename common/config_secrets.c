@@ -23,6 +23,7 @@
 #define COMMENT_IS_SECRET                                                                          \
     "is a comment, but counts as the secret, because the file has nothing else and an older "      \
     "version created this store. Anybody who knows the comment is let in: change to a real secret"
+#define ROTATION_HINT ". Until all nodes have it, give the comment as cluster.old_secret"
 #define LINE_HAS_MORE                                                                              \
     "has blanks or a comment beside the secret, which versions up to 0.6.0 take for a part of "    \
     "it. Both forms are accepted: remove them once no node or client uses the whole line"
@@ -177,6 +178,7 @@ static enum err take_secrets(struct config *config, const struct source *source,
                              "%s, got another in line %u of '%.150s': begin a comment with #",
                              source->old != NULL ? "one or two secrets" : "one secret",
                              lines[count_max].number, source->path);
+    const char *warning = source->old != NULL ? COMMENT_IS_SECRET ROTATION_HINT : COMMENT_IS_SECRET;
     for (unsigned i = 0; i < count; i++) {
         if (!copy_secret(&lines[i], i == 0 ? source->secret : source->old))
             return config_refuse(config, error, source->section, source->name,
@@ -185,7 +187,7 @@ static enum err take_secrets(struct config *config, const struct source *source,
                                  SECRET_BYTES_MAX, lines[i].number, source->path);
         const bool is_bare = strlen(i == 0 ? *source->secret : *source->old) == lines[i].bare.len;
         add_note(config, source, lines[i].number,
-                 has_only_comments ? COMMENT_IS_SECRET
+                 has_only_comments ? warning
                  : is_bare         ? find_doubt(&lines[i], count)
                                    : LINE_HAS_MORE);
     }
@@ -236,9 +238,9 @@ static const char *find_doubt(const struct secret_line *line, unsigned count)
     if (line->bare.ptr[0] == '#')
         return "begins with #, but counts as the secret, because the file has no other. If it is "
                "a comment, add a secret below it";
-    if (secret_may_have_comment(line->bare))
-        return "counts as the secret with all that follows its #. If that is a comment, give it a "
-               "line of its own, which changes the secret";
+    if (secret_may_have_extras(line->bare))
+        return "counts as the secret with its quotes, or with what looks like a comment. Removing "
+               "them changes the secret";
     if (count > 1 && memchr(line->bare.ptr, ' ', line->bare.len) != NULL)
         return "has spaces, but counts as a secret. If it is a comment, begin it with #";
     return NULL;

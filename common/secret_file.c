@@ -80,13 +80,17 @@ struct span secret_line_strip(struct span written)
     return word.len >= SECRET_LEN_MIN && rest.len > 0 && rest.ptr[0] == '#' ? word : line;
 }
 
-bool secret_may_have_comment(struct span bare)
+bool secret_may_have_extras(struct span bare)
 {
-    for (size_t i = 1; i < bare.len; i++) {
-        if (bare.ptr[i] == '#' && is_blank(bare.ptr[i - 1]))
-            return true;
+    bool has_blank = false;
+    bool has_marker = false;
+    for (size_t i = 0; i < bare.len; i++) {
+        const bool is_doubled = i > 0 && bare.ptr[i] == bare.ptr[i - 1];
+        has_blank |= is_blank(bare.ptr[i]);
+        has_marker |= consists_of(span_of(bare.ptr + i, 1), is_doubled ? "#;/-" : "#;");
     }
-    return false;
+    return (has_blank && has_marker) || (bare.len > 1 && bare.ptr[0] == bare.ptr[bare.len - 1] &&
+                                         consists_of(span_of(bare.ptr, 1), "\"'"));
 }
 
 void secret_release(struct buf *secret)

@@ -41,8 +41,8 @@ bool secret_line_is_comment(struct span line);
 /* Whether the line is a comment of one word, which may be a secret that begins with #. */
 bool secret_line_is_ambiguous(struct span line);
 struct span secret_line_strip(struct span written);
-/* Whether a bare secret still has a blank and a #, which its author may have meant as a comment. */
-bool secret_may_have_comment(struct span bare);
+/* Whether a bare secret has quotes around it, or something that may be meant as a comment. */
+bool secret_may_have_extras(struct span bare);
 
 /* Wipes the whole buffer, and releases it. */
 void secret_release(struct buf *secret);

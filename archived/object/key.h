@@ -22,7 +22,7 @@ struct archive_key {
 struct archive_key_file {
     struct archive_key bare;
     struct archive_key misread; /* its id is also 0 if both readings agree */
-    bool is_composite;          /* the bare key has several lines, or what looks like a comment */
+    bool is_composite;          /* the bare key has several lines, quotes or a likely comment */
 };
 
 /* Makes a key of all of a text, except its white space and byte order mark. Returns false if that

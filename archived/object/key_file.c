@@ -29,7 +29,7 @@ bool archive_key_parse_file(struct span bytes, struct archive_key_file *ret_file
     struct secret_line line;
     buf_reserve(&joined, text.len + 1);
     while (secret_file_next(&reader, &line)) {
-        file.is_composite |= joined.len > 0 || secret_may_have_comment(line.bare);
+        file.is_composite |= joined.len > 0 || secret_may_have_extras(line.bare);
         buf_append_span(&joined, line.bare);
     }
     const bool has_lines = !is_binary(buf_span(&text));

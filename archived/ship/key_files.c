@@ -59,9 +59,9 @@ const char *key_files_advise(const struct access *access, struct workers *worker
                    "until `sierradb archive list` no longer names them";
     }
     if (access->key_file.is_composite)
-        return "archive.key_file has several lines or a # that is no comment, and all of that is "
-               "the key: a copy of a part restores nothing. Remove its spaces and join its lines, "
-               "which keeps the key, or rotate the key";
+        return "archive.key_file has several lines, quotes or what looks like a comment, and all "
+               "of that is the key: a copy of a part restores nothing. Rotate to a key of one "
+               "word. Removing its spaces and line ends keeps the key";
     return "";
 }
 

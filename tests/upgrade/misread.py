@@ -127,8 +127,8 @@ def only_comment(release: Release, seed: int, build: str, port: int, result: Res
         trial.begin()
         for node in nodes:
             restart(trial, node, build, "upgrade", {})
-            trial.expect("change to a real secret" in status_of(node), f"node {node.index} names the problem")
-        for secret, old in (COMMENT, SECRET), (SECRET, COMMENT), (SECRET, ""):
+            trial.expect("comment as cluster.old_secret" in status_of(node), f"node {node.index} names the way out")
+        for secret, old in (SECRET, COMMENT), (SECRET, ""):
             for node in nodes:
                 keys = {"cluster.secret_file": "", "cluster.secret": secret, "cluster.old_secret": old}
                 restart(trial, node, build, "rotation", keys)

@@ -244,6 +244,11 @@ START_TEST(further_lines_are_secrets_or_errors)
     struct archive_key_file file;
     ck_assert(archive_key_parse_file(span_str("# key\n" SECRET "\n" OTHER "\n"), &file));
     ck_assert(file.is_composite && file.bare.id == id_of(span_str(SECRET OTHER)));
+    static const char *const doubtful[] = {SECRET " ; shop", SECRET " -- shop", SECRET "# shop",
+                                           "'" SECRET "'", "#Put the key here: " SECRET};
+    for (size_t i = 0; i < sizeof doubtful / sizeof *doubtful; i++)
+        ck_assert(archive_key_parse_file(span_str(doubtful[i]), &file) && file.is_composite);
+    ck_assert(archive_key_parse_file(span_str(SECRET "#;--"), &file) && !file.is_composite);
 }
 END_TEST
 
@@ -252,7 +257,11 @@ START_TEST(a_doubtful_line_gets_a_note)
     static const char *const cases[][2] = {
         {"  @\n", "line 1 of "},
         {"@ # the shop\n", "Both forms are accepted"},
-        {"pass phrase @ # the shop\n", "with all that follows its #"},
+        {"pass phrase @ # the shop\n", "what looks like a comment"},
+        {"@ ; the shop\n", "what looks like a comment"},
+        {"@ // the shop\n", "what looks like a comment"},
+        {"@# the shop\n", "what looks like a comment"},
+        {"\"@\"\n", "with its quotes"},
         {"managed by the deployment\n@\n", "has spaces, but counts as a secret"},
         {"@\n#" OTHER "\n", "is skipped as a comment"}};
     for (int i = 0; i < COUNT(cases); i++) {
