@@ -14,6 +14,7 @@
 #include "bucketd/disk_posix.h"
 #include "bucketd/readonly/disk_read.h"
 #include "common/assert.h"
+#include "common/datadir_write.h"
 #include "common/layout.h"
 #include "supervisor/backup/unsettled.h"
 #include "supervisor/files/sums.h"
@@ -144,7 +145,11 @@ static bool copy_log(struct bucket_copy *bucket)
     const struct format_salt salt = wal_salt(&bucket->wal, 0);
     struct newest_record record;
     struct listing listing = {.bucket = bucket};
-    bool recorded = wal_newest_read(bucket->from, &salt, &record) == ERR_OK;
+    bool is_inferred = false;
+    const bool is_backup =
+        access(layout_path(bucket->copy->from, DATADIR_BACKUP_FILE).text, F_OK) == 0;
+    const bool recorded =
+        !is_backup && wal_newest_find(bucket->from, &salt, &record, &is_inferred) == ERR_OK;
     enum err err = bucket->from->ops->list(bucket->from, "segments", on_segment_name, &listing);
     if (err != ERR_OK && err != ERR_NOTFOUND) {
         fprintf(stderr, "sierradb: %s/segments: %s\n",
@@ -300,9 +305,9 @@ static bool copy_to_point(struct bucket_copy *bucket, uint64_t segment)
     if (!is_whole(bucket, &front))
         return !is_needed(bucket, &front) || note_copied(bucket->copy, name.text);
     const struct segment_footer *footer = &front.footer;
-    bucket->done.end = (struct log_end){
-        .last = {footer->last_idx, footer->last_term, footer->last_chain},
-        .events = front.checkpoint.events + footer->events};
+    bucket->done.end =
+        (struct log_end){.last = {footer->last_idx, footer->last_term, footer->last_chain},
+                         .events = front.checkpoint.events + footer->events};
     return copy_sealed(bucket, segment);
 }
 

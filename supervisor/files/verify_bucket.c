@@ -61,6 +61,7 @@ struct held_entry {
 
 static void numbers_each(void *ctx, const char *name);
 static enum err walk_segments(struct walk *walk, const struct buf *numbers);
+static bool has_recorded_loss(const struct walk *walk);
 static void segments_missing(struct walk *walk, uint64_t first, uint64_t last);
 static enum err data_size(struct walk *walk, uint64_t segment, uint64_t *ret_size);
 static enum err walk_running(struct walk *walk);
@@ -166,7 +167,10 @@ static enum err walk_segments(struct walk *walk, const struct buf *numbers)
     const uint64_t *list = BUF_ITEMS(uint64_t, numbers);
     size_t count = BUF_COUNT(uint64_t, numbers);
     struct newest_record newest;
-    enum err recorded = wal_newest_read(walk->disk, &walk->salt, &newest);
+    bool is_inferred = false;
+    const enum err recorded = walk->out->is_backup
+                                  ? wal_newest_read(walk->disk, &walk->salt, &newest)
+                                  : wal_newest_find(walk->disk, &walk->salt, &newest, &is_inferred);
     walk->disk_id = recorded == ERR_OK ? newest.disk_id : 0;
     if (walk->disk_id != 0 && !walk->out->running)
         verify_erased_begin(&walk->erased, walk->disk, &walk->config, walk->disk_id);
@@ -195,9 +199,18 @@ static enum err walk_segments(struct walk *walk, const struct buf *numbers)
     if (err == ERR_OK && next < end)
         segments_missing(walk, next, end - 1);
     walk->out->is_behind_record |= next > 0 && next < end;
+    walk->out->is_behind_record &= !is_inferred && !has_recorded_loss(walk);
     if (recorded == ERR_CORRUPT)
         index_problem(walk, "segments/newest is corrupt; it is rewritten at startup");
     return err;
+}
+
+/* A start or a restore has found the loss, so the record isn't that of a later copy. */
+static bool has_recorded_loss(const struct walk *walk)
+{
+    struct wal_ends ends;
+    return wal_ends_read(walk->disk, &walk->salt, &ends) == ERR_OK &&
+           ends.by[END_BY_FLUSH].synced == END_LOST;
 }
 
 static void segments_missing(struct walk *walk, uint64_t first, uint64_t last)
@@ -252,6 +265,7 @@ static enum err walk_stopped(struct walk *walk)
 {
     struct wal_ends ends;
     const enum err err = wal_ends_read(walk->disk, &walk->salt, &ends);
+    ends.is_missing &= !walk->out->is_backup;
     return err == ERR_OK ? walk_segment(walk, true, &ends) : err;
 }
 

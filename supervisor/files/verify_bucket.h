@@ -23,8 +23,9 @@ struct verify_bucket {
     struct uuid cluster_id;
     const char *dir;
     uint32_t node, replica_count;
-    bool listed;  /* the node has a membership list: the log is a replica's, and may be empty */
-    bool had_log; /* meta.json knows of a log here */
+    bool listed;    /* the node has a membership list: the log is a replica's, and may be empty */
+    bool had_log;   /* meta.json knows of a log here */
+    bool is_backup; /* it has no segments/newest, and its last segment is sealed */
     void (*on_read)(void *ctx, uint64_t bytes); /* progress: the bytes since the last call */
     void *ctx;
 

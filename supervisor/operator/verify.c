@@ -19,6 +19,7 @@
 #include "common/cli/progress.h"
 #include "common/cli/table.h"
 #include "common/cli/terminal.h"
+#include "common/datadir_write.h"
 #include "common/layout.h"
 #include "supervisor/files/aside.h"
 #include "supervisor/files/sums.h"
@@ -163,6 +164,7 @@ static bool find_buckets(struct verify *verify)
             .replica_count = (uint32_t)min_u64(meta->node_count, meta->replication_factor),
             .listed = meta->listed,
             .had_log = meta_had_log(meta, i),
+            .is_backup = access(layout_path(verify->dir, DATADIR_BACKUP_FILE).text, F_OK) == 0,
             .on_read = progress_told,
             .ctx = &verify->progress,
         };

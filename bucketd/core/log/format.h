@@ -236,6 +236,8 @@ struct end_record {
     uint64_t stopped_at;                /* the end of the last batch after a clean stop; else 0 */
 };
 _Static_assert(sizeof(struct end_record) == 64, "fixed layout");
+/* As `synced`: the end is known to be lost, so no file reaches the record. */
+#define END_LOST UINT64_MAX
 
 struct snapshot_header {
     uint64_t magic;

@@ -1,6 +1,7 @@
 /* The fixed front of a segment file (header, checkpoint) and its footer; reading a file through a
  * window. */
 #include "bucketd/core/log/segment.h"
+#include "common/limits.h"
 #include "common/partition_map.h"
 
 #include <stdio.h>
@@ -40,6 +41,30 @@ uint64_t wal_data_start(uint32_t slots)
 
 /* The configured size, but never so little that the front leaves no room: half of it is for data in
  * any case. */
+static void listing_each(void *ctx, const char *name)
+{
+    struct buf *numbers = ctx;
+    uint64_t number = 0;
+    size_t len = strlen(name);
+    for (size_t i = 0; i < len; i++) {
+        if (name[i] < '0' || name[i] > '9')
+            return;
+        number = number * 10 + (uint64_t)(name[i] - '0');
+    }
+    if (len == 10)
+        buf_append(numbers, &number, sizeof number);
+}
+
+enum err wal_segments_list(struct disk *disk, struct buf *numbers)
+{
+    return disk->ops->list(disk, "segments", listing_each, numbers);
+}
+
+uint64_t wal_space_step(uint64_t segment_bytes)
+{
+    return align_up(min_u64(max_u64(segment_bytes / 16, WAL_STEP_MIN), WAL_STEP_MAX), FORMAT_BLOCK);
+}
+
 uint64_t wal_limit(const struct wal_config *config, uint64_t data_start)
 {
     uint64_t data_min = max_u64(config->segment_bytes / 2, WAL_DATA_BYTES_MIN);

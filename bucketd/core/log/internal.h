@@ -13,7 +13,6 @@
 
 /* Zeros are written and synced in pieces, so that a flush never waits long behind them. */
 #define WAL_ZERO_BYTES (256u << 10)
-#define WAL_STEP_MIN   (64ull << 10)
 /* What must fit behind every group: one witness (an empty batch) and the footer. */
 #define WAL_RESERVE_BYTES (BATCH_MARK_BYTES + sizeof(struct segment_footer))
 /* A segment that has to grow beyond its configured size ends here: positions have 32 bits. */

@@ -18,8 +18,7 @@ struct wal *wal_new(const struct wal_config *config, struct env *env,
     wal->callbacks = *callbacks;
     wal->slots = slot_count(config->bucket, config->bucket_count, config->partition_count);
     wal->data_limit = wal_limit(config, wal_data_start(wal->slots));
-    wal->step = align_up(min_u64(max_u64(config->segment_bytes / 16, WAL_STEP_MIN), WAL_STEP_MAX),
-                         FORMAT_BLOCK);
+    wal->step = wal_space_step(config->segment_bytes);
     wal->tail.next_seq = calloc(wal->slots + 1, sizeof(uint64_t));
     wal->checkpoint_seq = calloc(wal->slots + 1, sizeof(uint64_t));
     wal->zeros = calloc(1, WAL_ZERO_BYTES);

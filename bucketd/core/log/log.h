@@ -446,12 +446,16 @@ static inline struct wal_stamps wal_checkpoint_stamps(const struct checkpoint *c
 
 /* --- whole segments, for rebuild, verify and dump --- */
 enum wal_problem { WAL_TORN = 1, WAL_ROT };
-/* The two problems of a newest segment that has lost its end. */
+/* The problems of a newest segment that has lost its end. */
 #define WAL_END_CUT       "the log's end is lost: the file is cut short"
 #define WAL_END_UNREACHED "the log's end is lost: the file has less than segments/newest records"
+#define WAL_END_UNKNOWN                                                                            \
+    "the log's end is lost: segments/newest is missing, and the file may lack writes"
 /* The end records of segments/newest. One that is missing or corrupt is all zeros. */
 struct wal_ends {
     struct end_record by[END_WRITERS];
+    bool is_missing;             /* the whole file is missing, corrupt or long outdated */
+    struct erased_header erased; /* that of segments/erased, which is read only then */
 };
 struct wal_scan {
     void *ctx;
@@ -483,7 +487,13 @@ struct wal_scan_result {
 /* What segments/newest says. ERR_NOTFOUND; ERR_CORRUPT: both copies are damaged. */
 enum err wal_newest_read(struct disk *disk, const struct format_salt *salt,
                          struct newest_record *ret_record) MUST_CHECK;
-/* Beside a running node, read them before the segment is opened. The only error is ERR_IO. */
+/* The same, unless the file is missing, corrupt or long outdated, and other files show that a
+ * segment followed the last one. The record then names that lost segment, and *ret_is_inferred is
+ * set. Not for a backup, which has no segments/newest and seals its last segment. */
+enum err wal_newest_find(struct disk *disk, const struct format_salt *salt,
+                         struct newest_record *ret_record, bool *ret_is_inferred) MUST_CHECK;
+/* The salt is that of the newest segment. Beside a running node, read the records before the
+ * segment is opened. The only error is ERR_IO. */
 enum err wal_ends_read(struct disk *disk, const struct format_salt *salt,
                        struct wal_ends *ret_ends) MUST_CHECK;
 /* Where a partition stood when a segment began, from the first copy of its checkpoint. Only these

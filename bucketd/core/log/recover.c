@@ -9,7 +9,6 @@
 
 static enum err find_newest(struct wal *wal, const struct newest_record *record, bool *ret_found,
                             uint64_t *ret_newest);
-static void listing_each(void *ctx, const char *name);
 static enum err segment_remove(struct disk *disk, uint64_t segment);
 static enum err measure(struct wal *wal, const struct wal_recovery *recovery);
 static enum err create_first(struct wal *wal);
@@ -42,15 +41,19 @@ enum err wal_open(struct wal *wal, struct wal_recovery *ret_recovery)
     struct format_salt salt = wal_salt(&wal->config, 0);
     struct newest_record record = {0};
     struct wal_recovery recovery = {0};
-    bool found = false;
+    bool found = false, is_inferred = false;
     *ret_recovery = recovery;
     enum err err = disk->ops->mkdir(disk, "segments");
     if (err != ERR_OK)
         return err;
-    enum err recorded = wal_newest_read(disk, &salt, &record);
+    enum err recorded = wal_newest_find(disk, &salt, &record, &is_inferred);
     if (recorded != ERR_OK && recorded != ERR_NOTFOUND && recorded != ERR_CORRUPT)
         return recorded;
-    err = find_newest(wal, &record, &found, &recovery.segment);
+    if (is_inferred)
+        err = wal_newest_write_loss(
+            disk, &salt, (struct end_record){.segment = record.segment, .disk_id = record.disk_id});
+    if (err == ERR_OK)
+        err = find_newest(wal, &record, &found, &recovery.segment);
     if (err != ERR_OK)
         return err;
     /* With other replicas a lost log is like a new one, on a new disk. */
@@ -84,7 +87,7 @@ static enum err find_newest(struct wal *wal, const struct newest_record *record,
     struct disk *disk = wal->env->disk;
     struct buf numbers = {0}; /* uint64_t, ascending */
     size_t count = 0;
-    enum err err = disk->ops->list(disk, "segments", listing_each, &numbers);
+    enum err err = wal_segments_list(disk, &numbers);
     *ret_found = false;
     for (count = numbers.len / sizeof(uint64_t); err == ERR_OK && !*ret_found && count > 0;) {
         char path[48];
@@ -106,20 +109,6 @@ static enum err find_newest(struct wal *wal, const struct newest_record *record,
         err = segment_remove(disk, load_u64(numbers.ptr + count * sizeof(uint64_t)));
     buf_release(&numbers);
     return err;
-}
-
-static void listing_each(void *ctx, const char *name)
-{
-    struct buf *numbers = ctx;
-    uint64_t number = 0;
-    size_t len = strlen(name);
-    for (size_t i = 0; i < len; i++) {
-        if (name[i] < '0' || name[i] > '9')
-            return;
-        number = number * 10 + (uint64_t)(name[i] - '0');
-    }
-    if (len == 10)
-        buf_append(numbers, &number, sizeof number);
 }
 
 /* Its directory, with all in it; may be gone already. */
@@ -230,6 +219,8 @@ static enum err newest_open(struct wal *wal, struct wal_recovery *recovery)
         wal->flush.unrecorded = err == ERR_FULL;
         err = wal->flush.unrecorded ? ERR_OK : err;
     }
+    if (err == ERR_OK && recovery->is_cut_short && pass.is_unrecorded)
+        err = wal_newest_write_loss(disk, &pass.salt, wal_end_of(wal));
     wal_pass_release(&pass);
     wal_reader_close(&reader);
     recovery->lost_end = missing || (err == ERR_CORRUPT && wal_front_unknown(&front));

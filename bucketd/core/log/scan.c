@@ -1,6 +1,8 @@
 /* The pass over the batches of a segment, for recovery, verify and repair. It tells a torn tail (a
  * crash during a write) from rot (damage to what was synced). Bad bytes were synced if a later mark
- * follows them. At the log's end none does, so there the end records of segments/newest tell. */
+ * follows them. At the log's end none does, so there the end records of segments/newest tell.
+ * Without those records, only an end that no crash leaves is a loss. Without the whole file, any
+ * end is one that doesn't look complete. */
 #include "bucketd/core/log/segment.h"
 #include "common/partition_map.h"
 
@@ -21,7 +23,11 @@ static enum err pass_bad_place(struct wal_pass *pass, bool whole, const char *wh
                                uint64_t *offset, bool *ret_end);
 static const char *find_shortfall(const struct wal_pass *pass, uint64_t offset,
                                   const struct wal_behind *behind);
+static bool ends_plainly(const struct wal_pass *pass, uint64_t offset,
+                         const struct wal_behind *behind);
 static bool ends_as_no_crash_does(const struct wal_pass *pass, uint64_t offset,
+                                  const struct wal_behind *behind);
+static bool has_outrun_allocation(const struct wal_pass *pass, uint64_t offset,
                                   const struct wal_behind *behind);
 static enum err batch_read(struct wal_pass *pass, uint64_t offset, struct batch_mark *ret_mark,
                            const uint8_t **ret_bytes, const char **ret_what);
@@ -60,8 +66,11 @@ void wal_pass_begin(struct wal_pass *pass, const struct wal_front *front)
     pass->data_start = front->header.data_start;
     pass->data_limit = front->sealed ? front->footer.data_end : pass->reader->size;
     pass->footer = front->sealed ? &front->footer : NULL;
-    if (pass->scan->ends != NULL)
+    pass->header = front->header;
+    if (pass->scan->ends != NULL) {
         pass->expected = wal_end_expected(pass->scan->ends, &front->header);
+        pass->is_unrecorded = pass->scan->ends->is_missing;
+    }
     pass->state.term = checkpoint->term;
     pass->state.voted_for = checkpoint->voted_for;
     pass->state.last_idx = checkpoint->last_idx;
@@ -174,6 +183,8 @@ static const char *find_shortfall(const struct wal_pass *pass, uint64_t offset,
         return pass->data_limit < expected->synced ? WAL_END_UNREACHED : NULL;
     if (size < pass->data_start)
         return WAL_END_CUT;
+    if (pass->is_unrecorded)
+        return ends_plainly(pass, offset, behind) ? NULL : WAL_END_UNKNOWN;
     if (offset < expected->synced)
         return WAL_END_UNREACHED;
     /* All records of a clean stop are there. Bytes behind it would show that the stop is an old
@@ -189,6 +200,17 @@ static const char *find_shortfall(const struct wal_pass *pass, uint64_t offset,
     return is_cut ? WAL_END_CUT : NULL;
 }
 
+/* Only zeros follow the last batch, enough to show that no other one began there, and compaction
+ * knows of no later entry. */
+static bool ends_plainly(const struct wal_pass *pass, uint64_t offset,
+                         const struct wal_behind *behind)
+{
+    const struct erased_header *erased = &pass->scan->ends->erased;
+    if (erased->disk_id == pass->header.disk_id && erased->idx > pass->state.last_idx)
+        return false;
+    return behind->nonzero_end == offset && pass->reader->size - offset >= BATCH_MARK_BYTES;
+}
+
 /* This judges a file whose length isn't recorded. Space is allocated in whole blocks, before a
  * batch needs it, and a file that was written anew ends with an empty batch. */
 static bool ends_as_no_crash_does(const struct wal_pass *pass, uint64_t offset,
@@ -196,12 +218,27 @@ static bool ends_as_no_crash_does(const struct wal_pass *pass, uint64_t offset,
 {
     const uint64_t size = pass->reader->size;
     if (size % FORMAT_BLOCK == 0)
-        return size == pass->data_start;
+        return size == pass->data_start || has_outrun_allocation(pass, offset, behind);
     if (behind->last.number != 0)
         return offset + behind->last.bytes > size;
     if (offset == size)
         return pass->last_bytes > BATCH_MARK_BYTES;
     return size - offset < BATCH_MARK_BYTES && behind->nonzero_end > offset;
+}
+
+/* Each batch leaves space for the footer. Versions up to 0.6.0 didn't sync the length that they
+ * allocated for a large batch, so a power cut could leave the earlier one. But unless the disk was
+ * full, that length was a step ahead of the batch's start, or the segment's limit. */
+static bool has_outrun_allocation(const struct wal_pass *pass, uint64_t offset,
+                                  const struct wal_behind *behind)
+{
+    const uint64_t size = pass->reader->size, segment_bytes = pass->header.segment_bytes;
+    const bool is_torn = behind->nonzero_end > offset;
+    const bool is_rewritten = offset == size && pass->last_bytes == BATCH_MARK_BYTES;
+    if (is_rewritten || offset + behind->last.bytes + sizeof(struct segment_footer) <= size)
+        return false;
+    const uint64_t begin = is_torn ? offset : pass->last_offset;
+    return size < min_u64(begin + wal_space_step(segment_bytes), segment_bytes);
 }
 
 /* Damage may hide the first configuration: then the settings tell. */

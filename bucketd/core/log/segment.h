@@ -9,6 +9,7 @@
 /* However small segments are configured: so much data fits in one. */
 #define WAL_DATA_BYTES_MIN 4096u
 #define WAL_READ_BYTES     (1u << 20)
+#define WAL_STEP_MIN       (64ull << 10)
 
 /* --- names and sizes (front.c) --- */
 
@@ -17,6 +18,10 @@ void wal_data_path(uint64_t segment, bool is_new, char text[static 48]);
 struct format_salt wal_salt(const struct wal_config *config, uint64_t segment);
 /* Where the first batch of a segment begins. */
 uint64_t wal_data_start(uint32_t slots);
+/* Appends the numbers of the segments' directories, as uint64_t and ascending. */
+enum err wal_segments_list(struct disk *disk, struct buf *numbers) MUST_CHECK;
+/* How much space is allocated at a time, and kept ahead of the last batch. */
+uint64_t wal_space_step(uint64_t segment_bytes);
 /* Where batches and reserve must end in a segment. */
 uint64_t wal_limit(const struct wal_config *config, uint64_t data_start);
 
@@ -145,6 +150,10 @@ enum err wal_newest_write(struct disk *disk, const struct format_salt *salt, uin
 /* The same for a running log, which keeps the end records. `end` becomes that of END_BY_FLUSH. */
 enum err wal_newest_write_with_end(struct disk *disk, const struct format_salt *salt,
                                    const struct end_record *end) MUST_CHECK;
+/* Records that the log has lost its end in end.segment, since a start may remove the files that
+ * have shown it. A full disk is no error. */
+enum err wal_newest_write_loss(struct disk *disk, const struct format_salt *salt,
+                               struct end_record end) MUST_CHECK;
 /* Replaces one end record. Does nothing if the file is missing. */
 enum err wal_end_write(struct disk *disk, const struct format_salt *salt, enum end_writer writer,
                        const struct end_record *end, bool syncs) MUST_CHECK;
@@ -176,9 +185,11 @@ struct wal_pass {
     uint64_t data_start;
     uint64_t data_limit;                 /* where the footer begins, or the file ends */
     const struct segment_footer *footer; /* NULL: it isn't sealed */
-    struct end_record expected;          /* by scan->ends */
-    struct wal_state state;              /* at data_start; moved along */
-    struct wal_undo undo;                /* entries above the highest commit hint */
+    struct segment_header header;
+    struct end_record expected; /* by scan->ends */
+    bool is_unrecorded;         /* scan->ends->is_missing */
+    struct wal_state state;     /* at data_start; moved along */
+    struct wal_undo undo;       /* entries above the highest commit hint */
 
     uint32_t base;
     uint64_t data_end;

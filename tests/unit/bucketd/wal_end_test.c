@@ -276,14 +276,175 @@ START_TEST(without_records_a_file_that_no_crash_leaves_is_a_loss)
         lose_records(&image, _i);
         expect_loss(image.run);
     }
-    /* A repair and a restore end the file with a witness. A full disk may leave any zeros. */
+    /* A repair and a restore end the file with a witness. A full disk may leave any zeros. Without
+     * segments/newest, only enough zeros show that no batch has followed. */
     const uint64_t end = image.records_end + BATCH_MARK_BYTES;
     const uint64_t intact[] = {end, end + 1, end + 999, image.size};
     for (size_t i = 0; i < sizeof intact / sizeof *intact; i++) {
         image_cut(&image, intact[i]);
         lose_records(&image, _i);
+        if (_i < 2 && intact[i] < end + BATCH_MARK_BYTES)
+            expect_loss(image.run);
+        else
+            expect_intact(image.run, image.last_idx);
+    }
+    image_release(&image);
+}
+END_TEST
+
+START_TEST(without_records_a_cut_at_any_block_is_a_loss)
+{
+    struct image image;
+    image_make(&image, ENDING_STOPPED, 1);
+    for (uint64_t size = 0; size < image.records_end; size += FORMAT_BLOCK) {
+        image_cut(&image, size);
+        lose_records(&image, _i);
+        expect_loss(image.run);
+    }
+    image_release(&image);
+}
+END_TEST
+
+/* An older version has allocated space for a large batch without a sync, and the power has failed.
+ * _i: 0 if segments/newest is lost too. */
+START_TEST(a_large_batch_may_outrun_the_length_only_beside_an_intact_record)
+{
+    struct image image;
+    image_make(&image, ENDING_STOPPED, 1);
+    struct run *run = image.run;
+    image_reset(&image);
+    open_log(run);
+    wal_leave(run->wal);
+    append_batch(run);
+    const uint64_t last_idx = wal_last_idx(run->wal), begin = wal_durable(run->wal).offset;
+    const uint64_t size = align_up(begin + WAL_STEP_MIN, FORMAT_BLOCK);
+    while (batch_next_offset(&run->wal->open->batch) <= size)
+        if (wal_fits(run->wal, 8192, ROOM_WAIT) == ERR_OK)
+            ck_assert(run_append(run));
+        else
+            mem_disk_settle(run->mem);
+    run_flush(run);
+    run_kill(run);
+    wal_data_path(2, false, image.path);
+    mem_disk_resize(run->mem, image.path, size);
+    run_forget_ends(run, 2);
+    if (_i == 0) {
+        ck_assert_int_eq(wal_newest_forget(&run->mem->disk), ERR_OK);
+        expect_loss(run);
+    } else {
+        expect_intact(run, last_idx);
+    }
+    image_release(&image);
+}
+END_TEST
+
+static void put_file(struct run *run, const char *dir, const char *name, struct span bytes)
+{
+    struct disk *disk = &run->mem->disk;
+    ck_assert_int_eq(disk->ops->mkdir(disk, dir), ERR_OK);
+    ck_assert_int_eq(wal_file_write(disk, dir, name, bytes), ERR_OK);
+}
+
+START_TEST(without_the_file_a_torn_end_is_a_loss)
+{
+    struct image image;
+    image_make(&image, ENDING_KILLED, 1);
+    memset(image_reset(&image) + image.records_end - 100, 0, 100);
+    lose_records(&image, _i);
+    expect_loss(image.run);
+    image_release(&image);
+}
+END_TEST
+
+/* _i: how the file is lost, and whether there are other replicas. */
+START_TEST(without_the_file_a_sealed_last_segment_is_a_loss)
+{
+    struct image image;
+    image_make(&image, ENDING_STOPPED, _i < 2 ? 1 : 3);
+    image_reset(&image);
+    struct disk *disk = &image.run->mem->disk;
+    lose_records(&image, _i % 2);
+    ck_assert_int_eq(wal_dir_remove(disk, "segments/0000000001", false), ERR_OK);
+    const enum err err = wal_dir_remove(disk, "segments/0000000002", false);
+    ck_assert(err == ERR_OK || err == ERR_NOTFOUND);
+    expect_loss(image.run);
+    image_release(&image);
+}
+END_TEST
+
+/* The last segment, which is 1, ends plainly, as an earlier copy of it would. */
+START_TEST(without_the_file_any_sign_of_a_later_segment_is_a_loss)
+{
+    static const struct {
+        const char *dir, *name;
+        bool is_sign;
+    } files[] = {
+        {"segments/0000000001", "index.eidx", true},
+        {"segments/0000000002", "stream.sidx", true},
+        {"segments/0000000003", "data.new", true},
+        {"segments/runs", "0000000000-0000000002-0000abcd.run", true},
+        {"segments/runs", "ids-0000000001-0000000002.table", true},
+        {"segments/0000000000", "index.eidx", false},
+        {"segments/0000000002", "data.new", false},
+        {"segments/runs", "0000000000-0000000001-99999999.run", false},
+        {"segments/runs", "terms-0000000000-0000000001.table", false},
+    };
+    struct image image;
+    image_make(&image, ENDING_STOPPED, 1);
+    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+        image_reset(&image);
+        lose_records(&image, _i);
+        put_file(image.run, files[i].dir, files[i].name, span_of("x", 1));
+        if (files[i].is_sign)
+            expect_loss(image.run);
+        else
+            expect_intact(image.run, image.last_idx);
+    }
+    image_release(&image);
+}
+END_TEST
+
+/* _i: bit 0 says that compaction knows of a later entry, and bit 1 that it was of another log. */
+START_TEST(without_the_file_an_erased_that_reaches_further_is_a_loss)
+{
+    struct image image;
+    struct segment_header header;
+    image_make(&image, ENDING_STOPPED, 1);
+    memcpy(&header, image_reset(&image), sizeof header);
+    lose_records(&image, 0);
+    const struct erased_header erased = {.magic = ERASED_MAGIC,
+                                         .disk_id = header.disk_id + (uint64_t)_i / 2,
+                                         .idx = image.last_idx + (uint64_t)_i % 2};
+    put_file(image.run, "segments", ERASED_FILE, span_of(&erased, sizeof erased));
+    if (_i == 1) {
+        expect_loss(image.run);
+        /* The loss stays known when its sign is gone. */
+        struct disk *disk = &image.run->mem->disk;
+        ck_assert_int_eq(disk->ops->unlink(disk, "segments/" ERASED_FILE), ERR_OK);
+        expect_loss(image.run);
+    } else {
         expect_intact(image.run, image.last_idx);
     }
+    image_release(&image);
+}
+END_TEST
+
+/* The record is of segment 0, and the lost segment is 3. */
+START_TEST(a_long_outdated_record_hides_no_loss)
+{
+    struct image image;
+    image_make(&image, ENDING_STOPPED, 1);
+    struct run *run = image.run;
+    image_reset(&image);
+    open_log(run);
+    while (wal_segment(run->wal) < 3) {
+        wal_leave(run->wal);
+        append_batch(run);
+    }
+    run_kill(run);
+    run_forget_ends(run, 0);
+    ck_assert_int_eq(wal_dir_remove(&run->mem->disk, "segments/0000000003", false), ERR_OK);
+    expect_loss(run);
     image_release(&image);
 }
 END_TEST
@@ -380,6 +541,14 @@ int main(void)
     tcase_add_test(tests, flushes_record_the_end_now_and_then_without_a_sync);
     tcase_add_loop_test(tests, a_clean_stop_counts_only_until_the_next_write, 0, 2);
     tcase_add_loop_test(tests, without_records_a_file_that_no_crash_leaves_is_a_loss, 0, 4);
+    tcase_add_loop_test(tests, without_records_a_cut_at_any_block_is_a_loss, 0, 4);
+    tcase_add_loop_test(tests, a_large_batch_may_outrun_the_length_only_beside_an_intact_record, 0,
+                        2);
+    tcase_add_loop_test(tests, without_the_file_a_torn_end_is_a_loss, 0, 2);
+    tcase_add_loop_test(tests, without_the_file_a_sealed_last_segment_is_a_loss, 0, 4);
+    tcase_add_loop_test(tests, without_the_file_any_sign_of_a_later_segment_is_a_loss, 0, 2);
+    tcase_add_loop_test(tests, without_the_file_an_erased_that_reaches_further_is_a_loss, 0, 4);
+    tcase_add_test(tests, a_long_outdated_record_hides_no_loss);
     tcase_add_test(tests, records_from_before_a_downgrade_do_not_count);
     tcase_add_test(tests, an_older_record_raises_no_alarm_and_its_stop_hides_no_cut);
     SLOW(tcase_add_loop_test(tests, no_crash_leaves_a_file_that_falls_short_of_its_records, 0, 2));

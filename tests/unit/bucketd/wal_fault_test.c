@@ -345,7 +345,7 @@ START_TEST(torn_at_any_length_the_whole_batches_come_back)
         image_reset(&image);
         mem_disk_resize(run->mem, DATA_0, len);
         mem_disk_resize(run->mem, DATA_0, image.file_size);
-        ck_assert_int_eq(wal_newest_forget(&run->mem->disk), ERR_OK);
+        run_forget_ends(run, 0);
         /* Zeros that the image has there anyway count as written. */
         size_t written = len;
         while (written < image.bytes.len && image.bytes.ptr[written] == 0)

@@ -428,7 +428,7 @@ START_TEST(a_log_that_cannot_tell_what_it_had_come_to_does_not_vote)
         damage(&history, last);
         change(run, history.at[last + 1], history.at[vote + 2], kept == 1 ? 0x55 : 0);
         if (kept != 2)
-            ck_assert_int_eq(wal_newest_forget(&run->mem->disk), ERR_OK);
+            run_forget_ends(run, 0);
         ck_assert_int_eq(run_open(run, &recovery), ERR_OK);
         ck_assert(recovery.damaged && recovery.hole_first > 0 && recovery.hole_first <= 15);
         if (kept < 3) {

@@ -275,7 +275,7 @@ START_TEST(a_file_that_ends_in_a_batch_is_torn_there)
     mem_disk_resize(run->mem, small_log_path(2), offset + 3);
     expect_problem(run, 2, WAL_TORN, offset, "batch mark");
     mem_disk_resize(run->mem, small_log_path(2), align_up(offset + 3, FORMAT_BLOCK));
-    ck_assert_int_eq(wal_newest_forget(&run->mem->disk), ERR_OK);
+    run_forget_ends(run, 2);
     const struct wal_recovery recovery = small_log_reopen(run);
     ck_assert(recovery.torn_bytes == 3 && recovery.data_end == offset && recovery.entries == 3 &&
               !recovery.damaged);
@@ -353,7 +353,7 @@ START_TEST(the_last_mark_or_the_footer_tells_the_vote_that_corruption_hides)
             wal_go_on_leaving(run->wal);
             run_flush(run);
             small_log_remove(run, 3);
-            ck_assert_int_eq(wal_newest_forget(&run->mem->disk), ERR_OK);
+            run_forget_ends(run, 2);
         }
         small_log_flip(run, 2, offset);
         small_log_flip(run, 2, is_sealed ? small_log_batch(run, 15) : run->positions[15][0]);

@@ -100,9 +100,8 @@ static bool event_equal(const struct event_view *got, const struct wal_event *wa
 {
     return uuid_equal(&got->event_id, &wanted->event_id) && got->version == wanted->version &&
            got->position == wanted->position && got->timestamp_ms == wanted->timestamp_ms &&
-           span_equal(got->stream, wanted->stream) &&
-           span_equal(got->name, wanted->name) && span_equal(got->metadata, wanted->metadata) &&
-           span_equal(got->payload, wanted->payload);
+           span_equal(got->stream, wanted->stream) && span_equal(got->name, wanted->name) &&
+           span_equal(got->metadata, wanted->metadata) && span_equal(got->payload, wanted->payload);
 }
 
 static bool entry_matches(struct run *run, const struct wal_entry *entry)
@@ -437,4 +436,14 @@ int run_tests(const char *name, const TTest *const *tests, size_t count)
     for (size_t i = 0; i < count; i++)
         tcase_add_test(all, tests[i]);
     return run_case(all);
+}
+
+void run_forget_ends(struct run *run, uint64_t segment)
+{
+    struct disk *disk = &run->mem->disk;
+    const struct format_salt salt = wal_salt(&run->config, 0);
+    struct newest_record record;
+    ck_assert_int_eq(wal_newest_read(disk, &salt, &record), ERR_OK);
+    ck_assert_int_eq(wal_newest_forget(disk), ERR_OK);
+    ck_assert_int_eq(wal_newest_write(disk, &salt, segment, record.disk_id), ERR_OK);
 }

@@ -97,3 +97,6 @@ uint64_t run_check(struct run *run);
 
 /* All of these as one suite; returns the exit status. */
 int run_tests(const char *name, const TTest *const *tests, size_t count);
+/* Leaves segments/newest as versions up to 0.6.0 write it: it names the segment, but not its end.
+ */
+void run_forget_ends(struct run *run, uint64_t segment);
