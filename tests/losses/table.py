@@ -11,7 +11,10 @@ segment that is being prepared, and `decider` for the newest one of the bucket t
     oldest               from a copy that was made before the first compaction
     newer                from a copy that was made after more events and another compaction
     foreign              from another store with the same settings
-    peer                 from another replica"""
+    peer                 from another replica
+    broken-FILE          a copy in the order of names has broken off in the middle of this file
+
+A mishap of the newest segment may end with +no-newest or +empty-newest: the bucket's file `newest` is lost too."""
 
 import enum
 import filecmp
@@ -30,6 +33,7 @@ BLOCKS_MAX = 4  # of a derived file, unless all are asked for; a log is cut at e
 FLIPS_MAX = 8  # of a log, likewise
 TEXTS, TEXT_FLIPS = ("meta.json", "boot"), 12  # These files have no checksum.
 DELETION = b'"streams":['
+NEWEST_FATES = ("no", "empty")
 PLACES = ("first", "middle", "previous", "newest", "next")
 BUCKET, SEGMENTS = "buckets/{bucket}", "buckets/{bucket}/segments"
 SEGMENT = SEGMENTS + "/{segment}"
@@ -83,6 +87,7 @@ KINDS = (
 EXCEPTIONS = {
     r"single-.*/DIR/(missing|empty|foreign)": "all of it is a new store, or another one",
     r".*/(DIR|BUCKETS|BUCKET|SEGMENTS)/(older|oldest)": "a whole log from an earlier day is what it was on that day",
+    r".*/(SEGMENT|data.evts)@(newest|decider)/(older|oldest)\+.*": "only `newest` tells that the segment went on",
 }
 
 
@@ -94,10 +99,12 @@ class Cell(NamedTuple):
     mishap: str
     offset: int = 0  # of a cut or a flip
     donor: Path | None = None  # what is copied to `path`
+    newest_fate: str = ""  # one of NEWEST_FATES, if the bucket's file `newest` is lost too
 
     @property
     def name(self) -> str:
-        return f"{self.store.shape.name}/{self.kind.name}{'@' * bool(self.place)}{self.place}/{self.mishap}"
+        mishaps = self.mishap + (f"+{self.newest_fate}-newest" if self.newest_fate else "")
+        return f"{self.store.shape.name}/{self.kind.name}{'@' * bool(self.place)}{self.place}/{mishaps}"
 
     @property
     def exception(self) -> str | None:
@@ -106,7 +113,14 @@ class Cell(NamedTuple):
     def strike(self, top: Path) -> None:
         """Lets the mishap happen to the data directory `top`."""
         path = top / self.path
-        if self.mishap.startswith("cut"):
+        if self.newest_fate:
+            newest = top.joinpath(*self.path.parts[:3], "newest")
+            newest.unlink()
+            if self.newest_fate == "empty":
+                newest.touch()
+        if self.mishap.startswith("broken"):
+            break_off(path, path / self.mishap.removeprefix("broken-").replace(":", "/"))
+        elif self.mishap.startswith("cut"):
             os.truncate(path, self.offset)
         elif self.mishap.startswith("flip"):
             content = bytearray(path.read_bytes())
@@ -130,6 +144,14 @@ def remove(path: Path) -> None:
         path.unlink(missing_ok=True)
 
 
+def break_off(folder: Path, last: Path) -> None:
+    """Leaves what a copy of `folder` has that ends at a block's boundary within the data of `last`."""
+    for path in sorted(folder.rglob("*")):
+        if path > last:
+            remove(path)
+    os.truncate(last, len(last.read_bytes().rstrip(b"\0")) * 3 // 4 // BLOCK * BLOCK)
+
+
 def unknown_files(store: Store) -> list[str]:
     """Returns the files in any copy of the store that are of no kind in the table."""
     patterns = [kind.pattern.format(bucket="[0-9]*", segment="[0-9]*") for kind in KINDS]
@@ -145,6 +167,23 @@ def matches(top: Path, pattern: str) -> list[Path]:
 
 
 def cells_of(store: Store, seed: int, is_thorough: bool) -> Iterator[Cell]:
+    for cell in single_mishaps(store, seed, is_thorough):
+        yield cell
+        if cell.kind.way is Way.ACCEPT_LOSS and cell.place in ("newest", "decider"):
+            yield from (cell._replace(newest_fate=fate) for fate in NEWEST_FATES)
+    yield from broken_copies(store)
+
+
+def broken_copies(store: Store) -> Iterator[Cell]:
+    kind = next(kind for kind in KINDS if kind.pattern == SEGMENTS)
+    folder = Path(SEGMENTS.format(bucket="00000"))
+    top = store.copy("present") / folder
+    for path in sorted(top.rglob("*")):
+        if path.is_file():
+            yield Cell(store, kind, "", folder, "broken-" + ":".join(path.relative_to(top).parts))
+
+
+def single_mishaps(store: Store, seed: int, is_thorough: bool) -> Iterator[Cell]:
     for kind in KINDS:
         for place, pattern in places_of(store, kind):
             found = matches(store.copy("present"), pattern)
