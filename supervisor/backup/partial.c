@@ -93,11 +93,12 @@ bool partial_list(struct span logs, uint64_t shared, struct span broken, struct 
     return is_read;
 }
 
+/* The restore's own segments all begin at the log's last position, and any may have an abort. */
 static bool read_log_end(struct search *search, const struct partial_log *log)
 {
     struct disk *disk = disk_read_open(log->dir.text);
     uint64_t before = UINT64_MAX;
-    for (uint64_t left = log->segments; left > 0 && before > search->shared; left--)
+    for (uint64_t left = log->segments; left > 0 && before >= search->shared; left--)
         before = read_segment(search, disk, log, left - 1);
     return disk_read_finish(disk);
 }
