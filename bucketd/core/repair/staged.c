@@ -97,9 +97,10 @@ enum err staged_remove_index(struct disk *disk, const char *dir)
 {
     char path[64];
     enum err err = ERR_OK;
-    /* The indexes of event types and of tags may have erased content, too. */
+    /* The indexes of event types and of tags may have erased content, too. So may a data.new, which
+     * a copy of the directory can have beside the file that it was renamed to. */
     const char *const others[] = {INDEX_NAMES_FILE, INDEX_NAMES_FILE ".new", INDEX_TERMS_FILE,
-                                  INDEX_TERMS_FILE ".new"};
+                                  INDEX_TERMS_FILE ".new", "data.new"};
     for (unsigned i = 0; i < INDEX_FILES + sizeof others / sizeof *others && err == ERR_OK; i++) {
         snprintf(path, sizeof path, "%s/%s", dir,
                  i < INDEX_FILES ? index_file_names[i] : others[i - INDEX_FILES]);

@@ -17,5 +17,5 @@ enum err staged_exchange(struct disk *disk, uint64_t segment, bool has_terms) MU
 enum err staged_recover(struct disk *disk, uint64_t end) MUST_CHECK;
 /* Removes a segment's staged files. Call it before the segment is replaced in another way. */
 enum err staged_drop(struct disk *disk, uint64_t segment) MUST_CHECK;
-/* Removes all index files from a segment's directory, durably. */
+/* Removes all index files and a stray data.new from a sealed segment's directory, durably. */
 enum err staged_remove_index(struct disk *disk, const char *dir) MUST_CHECK;
