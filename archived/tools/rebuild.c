@@ -119,6 +119,39 @@ void rebuild_log(struct rebuilding *rebuilding, struct storage *storage, const s
         disk_posix_close(disk);
 }
 
+/* The objects are sorted by their first entry, so `seen` skips only what has been read. */
+void rebuild_find_dropped(struct rebuilding *rebuilding, struct storage *storage)
+{
+    const struct archive *archive = rebuilding->archive;
+    const uint32_t bucket = rebuilding->bucket;
+    const struct listing *listing = &archive->listings[bucket];
+    uint64_t seen = rebuilding->log.last.idx;
+    for (size_t i = listing_first_reaching(listing, seen); i < listing_count(listing); i++) {
+        const struct listed *object = listing_at(listing, i);
+        if (object->owner == OWNER_FOREIGN || object->usable_idx <= seen)
+            continue;
+        struct object_reader reader = {0};
+        struct archive_text problem;
+        struct wal_record record;
+        struct event_read event;
+        enum err err = archive_fetch(archive, storage, bucket, &object->name, &reader, &problem);
+        while (err == ERR_OK && reader.point.idx < object->usable_idx) {
+            err = archive_next(archive, bucket, &reader, &record, &problem);
+            if (err != ERR_OK || reader.point.idx <= seen)
+                continue;
+            seen = reader.point.idx;
+            /* A deletion is alone in its transaction. */
+            if (record.kind == ENTRY_TX && event_read(record.bytes, &event) &&
+                event.view.deletes.len > 0)
+                buf_append(&rebuilding->dropped, record.bytes.ptr, event.len);
+        }
+        object_reader_release(&reader);
+        if (err != ERR_OK)
+            fprintf(stderr, "sierradb: warning: %s. Erasures in it can't be listed\n",
+                    problem.text);
+    }
+}
+
 static enum err resume(struct work *work)
 {
     struct rebuilding *out = work->out;

@@ -28,7 +28,12 @@ struct rebuilding {
     struct archive_text problem;
     struct log_facts log;
     struct provenance provenance;
+    struct buf
+        dropped; /* the records that rebuild_find_dropped has found; the caller releases it */
 };
 
 /* Any thread may call it, with its own storage. It may replace the bucket's listing. */
 void rebuild_log(struct rebuilding *rebuilding, struct storage *storage, const struct log *log);
+/* Then, if the log ends early, collects the events that are deletions from all that is readable of
+ * the later objects. It warns of each object that it can't read. */
+void rebuild_find_dropped(struct rebuilding *rebuilding, struct storage *storage);

@@ -6,7 +6,8 @@
  * 2. It finds the cut: the latest position in the global order that all buckets have. Without
  *    --until or --all, it refuses to drop events that lie far beyond that.
  * 3. THREADS threads rebuild the logs (rebuild.c). Each log gets all its entries, because settling
- *    a transaction at the cut may need later ones.
+ *    a transaction at the cut may need later ones. If a log is truncated, its later objects are
+ *    searched for the deletions that this undoes.
  * 4. It writes backup.json and meta.json. ARCHIVE_TASK_DESCRIBE skips step 3 and backup.json.
  *
  * A resumed restore decides all of this again. Only the logs are kept (journal.h). After a failure,
@@ -30,7 +31,7 @@ struct unpacking {
     const struct msg_archive_task *task;
     const struct log *log;
     char *dir;
-    uint64_t cut; /* 0: with --all */
+    uint64_t cut; /* 0: with --all, or if every bucket has a gap */
     struct rebuilding *buckets;
     bool is_interrupted;  /* The storage or the disk has failed. */
     pthread_mutex_t lock; /* guards the remaining fields */
@@ -68,6 +69,8 @@ int unpack_run(struct archive *archive, const struct log *log)
     if (is_done && task->task == ARCHIVE_TASK_UNPACK)
         is_done = rebuild_all(&unpacking) && write_facts(&unpacking);
     is_done = is_done && write_meta(&unpacking);
+    for (uint32_t i = 0; unpacking.buckets != NULL && i < archive->head.bucket_count; i++)
+        buf_release(&unpacking.buckets[i].dropped);
     free(unpacking.buckets);
     free(unpacking.dir);
     if (is_done)
@@ -144,6 +147,8 @@ static bool find_cut(struct unpacking *unpacking)
             lowest = i;
         }
     }
+    if (cut == UINT64_MAX && until == 0)
+        return true;
     unpacking->cut = cut;
     if (cut == 0 || cut == UINT64_MAX) {
         fprintf(stderr,
@@ -231,6 +236,15 @@ static bool is_acceptable(const struct unpacking *unpacking, const struct rebuil
            (bucket->err == ERR_CORRUPT && truncates(unpacking, bucket->bucket));
 }
 
+/* Returns true if the archive has or had entries beyond the rebuilt log, and then says why. */
+static bool ends_early(const struct unpacking *unpacking, const struct rebuilding *bucket,
+                       struct archive_text *ret_problem)
+{
+    *ret_problem = bucket->problem;
+    return bucket->err != ERR_OK ||
+           archive_find_gap(unpacking->archive, bucket->bucket, ret_problem);
+}
+
 static void *rebuild_some(void *ctx)
 {
     struct unpacking *unpacking = ctx;
@@ -241,6 +255,10 @@ static void *rebuild_some(void *ctx)
         struct rebuilding *bucket = &unpacking->buckets[unpacking->next_bucket++];
         pthread_mutex_unlock(&unpacking->lock);
         rebuild_log(bucket, storage, unpacking->log);
+        struct archive_text problem;
+        if (is_acceptable(unpacking, bucket) && bucket->log.events > 0 &&
+            ends_early(unpacking, bucket, &problem))
+            rebuild_find_dropped(bucket, storage);
         pthread_mutex_lock(&unpacking->lock);
         if (!is_acceptable(unpacking, bucket))
             unpacking->next_bucket = count;
@@ -390,9 +408,9 @@ static json_t *note_on_older_copy(const struct rebuilding *bucket)
 /* Returns the bucket's warnings, each of which makes the restored data incomplete. */
 static json_t *warnings_of(const struct unpacking *unpacking, const struct rebuilding *bucket)
 {
-    struct archive_text problem = bucket->problem;
+    struct archive_text problem;
     json_t *warnings = json_array();
-    if (bucket->err != ERR_OK || archive_find_gap(unpacking->archive, bucket->bucket, &problem))
+    if (ends_early(unpacking, bucket, &problem))
         json_array_append_new(warnings,
                               json_sprintf("bucket %" PRIu32 " is truncated, and keeps its "
                                            "first %" PRIu64 " events: %s",
@@ -407,6 +425,16 @@ static json_t *warnings_of(const struct unpacking *unpacking, const struct rebui
         json_array_append_new(warnings,
                               json_string("with --all, the buckets end at different times"));
     return warnings;
+}
+
+static json_t *hex_of(struct span bytes)
+{
+    struct buf text = {0};
+    for (size_t i = 0; i < bytes.len; i++)
+        buf_printf(&text, "%02x", bytes.ptr[i]);
+    json_t *hex = json_stringn((const char *)text.ptr, text.len);
+    buf_release(&text);
+    return hex;
 }
 
 static json_t *facts_of(const struct unpacking *unpacking, const struct rebuilding *bucket)
@@ -425,6 +453,10 @@ static json_t *facts_of(const struct unpacking *unpacking, const struct rebuildi
     if (json_array_size(warnings) > 0)
         json_object_set(facts, "warnings", warnings);
     json_decref(warnings);
+    struct archive_text problem;
+    json_object_set_new(facts, "end_lost", json_boolean(ends_early(unpacking, bucket, &problem)));
+    if (bucket->dropped.len > 0)
+        json_object_set_new(facts, "dropped_deletions", hex_of(buf_span(&bucket->dropped)));
     if (bucket->provenance.is_from_older_copy)
         json_object_set_new(facts, "note", note_on_older_copy(bucket));
     return facts;

@@ -21,6 +21,7 @@
 #include "supervisor/backup/copy.h"
 #include "supervisor/backup/names.h"
 #include "supervisor/backup/offline.h"
+#include "supervisor/backup/source.h"
 #include "supervisor/files/sums.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
@@ -42,17 +43,20 @@ struct backup {
     uint64_t begun_ms; /* just before its points were taken */
     char name[NAMES_NAME_MAX];
     struct meta *meta;
+    /* If the data directory is itself a backup, that *original* tells where its logs ended. */
+    struct source original;
+    bool has_original;
     struct points points;
     struct alignment alignment;
     struct progress progress;
     struct copy copy;
     uint64_t events;
     uint64_t reached; /* the position of its last event */
-    size_t logs; /* buckets that it has */
+    size_t logs;      /* buckets that it has */
     bool offline;
     bool incomplete;
     bool lacks_parts; /* a later point helps: see unsettled.h */
-    bool fails; /* incomplete, and not only because it is of the second of two nodes */
+    bool fails;       /* incomplete, and not only because it is of the second of two nodes */
 };
 
 static bool parse(struct backup *backup, const struct options *options);
@@ -65,6 +69,7 @@ static bool is_assigned_replicas(const struct meta *meta);
 static bool make_part(struct backup *backup, const char *part, const char *earlier);
 static void find_last(struct backup *backup, char last[static 4096]);
 static bool copy_buckets(struct backup *backup, json_t *buckets);
+static json_t *describe(struct backup *backup, const struct point *point, struct copied *copied);
 static json_t *find_warnings(const struct point *point, const struct copied *copied);
 static void align_offline(struct backup *backup);
 static bool write_facts(struct backup *backup, const char *part, json_t *buckets);
@@ -87,7 +92,8 @@ int backup_run(const struct options *options)
         fprintf(stderr, "The backup is incomplete, and no older one was removed.\n");
         made = !backup.fails;
     } else if (made) {
-        if (backup.logs > 0) /* An empty backup must not silence the alert NoBackup. */
+        /* An empty backup must not silence the alert NoBackup. */
+        if (backup.logs > 0 && !backup.has_original)
             note_time(backup.config.dir);
         if (backup.keep > 0)
             made = names_prune(backup.target, backup.meta->node_index, backup.name, backup.keep);
@@ -171,6 +177,7 @@ static void forget_attempt(struct backup *backup)
 {
     buf_release(&backup->copy.to.sums);
     buf_release(&backup->copy.last.sums);
+    source_close(&backup->original);
     points_release(&backup->points);
     align_release(&backup->alignment);
     if (backup->meta != NULL)
@@ -191,11 +198,16 @@ static bool find_points(struct backup *backup)
             ? !offline_open(backup->config.dir, &backup->meta, &guessed, &backup->points)
             : !ask_node(backup))
         return false;
+    backup->original.store.dir = backup->config.dir;
+    backup->has_original = backup->offline && source_open_damaged(&backup->original);
+    if (backup->has_original)
+        backup->begun_ms = backup->original.begun_ms;
     const struct meta *meta = backup->meta;
     bool alone = min_u64(meta->node_count, meta->replication_factor) == 1 && !meta->listed;
     for (size_t i = 0; i < backup->points.count && alone && !guessed; i++) {
-        if (backup->points.list[i].kind == POINT_UNSURE)
-            backup->points.list[i].kind = POINT_FILES;
+        struct point *point = &backup->points.list[i];
+        if (point->kind == POINT_UNSURE && !choice_of(&backup->original, point->bucket).may_lag)
+            point->kind = POINT_FILES;
     }
     return true;
 }
@@ -296,18 +308,7 @@ static bool copy_buckets(struct backup *backup, json_t *buckets)
         backup->events += copied.end.events;
         backup->reached = max_u64(backup->reached, copied.end.reached);
         backup->logs += copied.end.last.idx > 0;
-        json_t *bucket = json_pack(
-            "{s:I, s:I, s:I, s:I, s:I}", "bucket", (json_int_t)point->bucket, "idx",
-            (json_int_t)copied.end.last.idx, "term", (json_int_t)copied.end.last.term, "commit_idx",
-            (json_int_t)copied.commit_idx, "events", (json_int_t)copied.end.events);
-        json_t *warnings = find_warnings(point, &copied);
-        if (json_array_size(warnings) > 0) {
-            backup->incomplete = true;
-            backup->fails |= point->kind != POINT_ORPHAN || json_array_size(warnings) > 1;
-            json_object_set(bucket, "warnings", warnings);
-        }
-        json_decref(warnings);
-        json_array_append_new(buckets, bucket);
+        json_array_append_new(buckets, describe(backup, point, &copied));
     }
     progress_end(&backup->progress);
     for (size_t i = 0; i < json_array_size(buckets); i++) {
@@ -323,6 +324,37 @@ static bool copy_buckets(struct backup *backup, json_t *buckets)
     fprintf(stderr, "sierradb: %s holds no bucket's log: see `sierradb cluster status`\n",
             backup->config.dir);
     return false;
+}
+
+/* Returns the bucket's part of backup.json. A backup has no segments/newest, so only its
+ * backup.json shows that it has lost the end of a log. */
+static json_t *describe(struct backup *backup, const struct point *point, struct copied *copied)
+{
+    const struct choice original = choice_of(&backup->original, point->bucket);
+    const struct wal_point *last = &copied->end.last;
+    const bool is_end_unknown = backup->has_original && backup->original.facts == NULL;
+    copied->end_lost |= last->idx > 0 && (original.end_lost || last->idx < original.idx);
+    json_t *bucket =
+        json_pack("{s:I, s:I, s:I, s:I, s:I}", "bucket", (json_int_t)point->bucket, "idx",
+                  (json_int_t)last->idx, "term", (json_int_t)last->term, "commit_idx",
+                  (json_int_t)copied->commit_idx, "events", (json_int_t)copied->end.events);
+    json_t *warnings = find_warnings(point, copied);
+    if (is_end_unknown)
+        json_array_append_new(warnings, json_sprintf("bucket %u: " DATADIR_BACKUP_FILE
+                                                     " is corrupt or missing, so nothing tells "
+                                                     "whether the end of its log is lost",
+                                                     point->bucket));
+    if (json_array_size(warnings) > 0) {
+        backup->incomplete = true;
+        backup->fails |= point->kind != POINT_ORPHAN || json_array_size(warnings) > 1;
+        json_object_set(bucket, "warnings", warnings);
+        json_object_set_new(bucket, "end_lost", json_boolean(copied->end_lost || is_end_unknown));
+        json_object_set_new(
+            bucket, "may_lag",
+            json_boolean(point->kind == POINT_ORPHAN || point->kind == POINT_UNSURE));
+    }
+    json_decref(warnings);
+    return bucket;
 }
 
 /* What may be missing, in words that `restore` repeats. */

@@ -50,10 +50,10 @@ static bool check_sources(struct restore *restore)
         if (sums_check(buf_span(&source->store.sums), source->store.dir, progress_told,
                        &restore->progress, &error))
             progress_end(&restore->progress);
+        else
+            source_refuse_damaged(source, buf_span(&error));
     }
-    bool good = error.len == 0;
-    if (!good)
-        source_refuse("%.*s", (int)error.len, (char *)error.ptr);
+    const bool good = error.len == 0;
     buf_release(&error);
     return good;
 }

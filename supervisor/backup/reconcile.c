@@ -22,6 +22,7 @@
 #include "common/cli/time_text.h"
 #include "common/layout.h"
 #include "common/partition_map.h"
+#include "common/utf8.h"
 #include "supervisor/backup/lost_timers.h"
 #include "supervisor/backup/remnants.h"
 #include "supervisor/backup/restoring.h"
@@ -34,11 +35,11 @@ struct survey {
     struct lost_timers timers;
 };
 
-static bool backup_says(const struct choice *choice, const char *phrase);
 static bool has_loss(const struct restore *restore, uint32_t bucket);
 static enum err correct(struct survey *survey, const struct remnants *restored,
                         const struct remnants *backup);
 static enum err on_entry(void *ctx, const struct wal_entry *entry, bool follows_gap);
+static void list_archived_erasures(struct survey *survey, const char *hex);
 static enum err on_dropped_entry(void *ctx, const struct wal_entry *entry, bool follows_gap);
 static void on_dropped_event(void *ctx, uint64_t segment, struct span record);
 static void list_erasure(struct survey *survey, uint32_t partition, struct deletion deletion);
@@ -54,12 +55,12 @@ void reconcile_note_end(struct restore *restore, uint32_t bucket, uint64_t reach
     char time[TIME_TEXT_LEN] = "its last event";
     const struct choice *choice = &restore->buckets[bucket];
     /* Most replicas that may lag don't, so only the operator's option makes that a loss. */
-    const bool may_lag = backup_says(choice, "may lack its last events");
-    loss->lacks_end |= backup_says(choice, "the end of its log is lost") ||
-                       (may_lag && (restore->accepts[bucket] || restore->truncates[bucket]));
+    loss->lacks_end |=
+        choice->end_lost ||
+        (choice->may_lag && (restore->accepts[bucket] || restore->truncates[bucket]));
     if (!loss->has_gap)
         loss->intact_position = reached;
-    if (!loss->lacks_end && !may_lag)
+    if (!loss->lacks_end && !choice->may_lag)
         return;
     if (loss->intact_position >= POSITION_FLOOR)
         time_text_print_zoned(loss->intact_position / POSITIONS_PER_MS, time);
@@ -133,17 +134,6 @@ void reconcile_list_groups(struct restore *restore)
     buf_release(&lines);
 }
 
-/* Backups of all versions describe the end of a log only in their warnings. */
-static bool backup_says(const struct choice *choice, const char *phrase)
-{
-    for (size_t i = 0; i < json_array_size(choice->warnings); i++) {
-        const char *text = json_string_value(json_array_get(choice->warnings, i));
-        if (text != NULL && strstr(text, phrase) != NULL)
-            return true;
-    }
-    return false;
-}
-
 static bool has_loss(const struct restore *restore, uint32_t bucket)
 {
     const struct loss *loss = &restore->losses[bucket];
@@ -169,6 +159,8 @@ static enum err correct(struct survey *survey, const struct remnants *restored,
         err = remnants_walk(backup, &(struct remnants_visitor){.ctx = survey,
                                                                .on_entry = on_dropped_entry,
                                                                .on_stray_event = on_dropped_event});
+    if (err == ERR_OK && choice->dropped_deletions != NULL)
+        list_archived_erasures(survey, choice->dropped_deletions);
     if (err == ERR_OK)
         err = move_groups_back(survey);
     /* A loss after the position of --until has changed no timer before it. */
@@ -205,6 +197,21 @@ static enum err on_entry(void *ctx, const struct wal_entry *entry, bool follows_
 }
 
 /* --- step 2: erasures --- */
+
+/* The download of an archive ends where its log is truncated, but describes the later deletions. */
+static void list_archived_erasures(struct survey *survey, const char *hex)
+{
+    struct buf records = {0};
+    struct event_read event;
+    uint64_t byte;
+    for (; hex[0] != '\0' && text_parse_hex(span_of(hex, 2), &byte); hex += 2)
+        *buf_extend(&records, 1) = (uint8_t)byte;
+    for (size_t at = 0;
+         at < records.len && event_read(span_of(records.ptr + at, records.len - at), &event);
+         at += event.len)
+        on_dropped_event(survey, 0, span_of(records.ptr + at, event.len));
+    buf_release(&records);
+}
 
 static enum err on_dropped_entry(void *ctx, const struct wal_entry *entry, bool follows_gap)
 {

@@ -197,8 +197,10 @@ static bool fill_dir(struct restore *restore)
              restore_is_divided(restore) ? "/undivided" : "");
     return take_dir(restore) &&
            (restore->sources[0].is_unpacked || tree_remove(restore->unpacked)) &&
-           restore_buckets(restore) && may_replace(restore) && write_meta(restore) &&
-           tree_give(restore->part, restore->dir) && tree_sync(restore->part);
+           /* --truncate may leave no log that makes this directory. */
+           tree_make(layout_path(restore->part, "buckets").text) && restore_buckets(restore) &&
+           may_replace(restore) && write_meta(restore) && tree_give(restore->part, restore->dir) &&
+           tree_sync(restore->part);
 }
 
 static bool restore_buckets(struct restore *restore)

@@ -27,8 +27,10 @@
 #include "supervisor/node/datadir.h"
 #include "supervisor/operator/explain.h"
 
+static bool is_backup(const struct source *source);
 static uint64_t read_begun_ms(const json_t *facts);
 static struct choice choice_read(const struct source *source, const json_t *facts, uint32_t bucket);
+static bool read_flag(const json_t *facts, const char *name, const char *phrase);
 
 bool source_open(struct source *source)
 {
@@ -59,11 +61,37 @@ bool source_open(struct source *source)
     bool good = source->meta != NULL && source->facts != NULL;
     if (!good && error.len == 0)
         buf_printf(&error, "%s can't be read", path);
-    if (!good)
+    if (!good && !source->is_unpacked && is_backup(source))
+        source_refuse_damaged(source, buf_span(&error));
+    else if (!good)
         source_refuse("%.*s", (int)error.len, (char *)error.ptr);
     buf_release(&error);
     buf_release(&lines);
     return good;
+}
+
+bool source_open_damaged(struct source *source)
+{
+    const char *dir = source->store.dir;
+    struct buf line = {0}, wrong = {0};
+    char sum[SUM_TEXT_SIZE];
+    if (!is_backup(source))
+        return false;
+    if (sums_read(dir, &source->store.sums) == ERR_OK &&
+        sums_find(buf_span(&source->store.sums), DATADIR_BACKUP_FILE, sum))
+        buf_printf(&line, "%s  " DATADIR_BACKUP_FILE "\n", sum);
+    if (sums_check(buf_span(&line), dir, NULL, NULL, &wrong))
+        source->facts = json_load_file(layout_path(dir, DATADIR_BACKUP_FILE).text, 0, NULL);
+    source->begun_ms = read_begun_ms(source->facts);
+    buf_release(&line);
+    buf_release(&wrong);
+    return true;
+}
+
+static bool is_backup(const struct source *source)
+{
+    return store_find(&source->store, DATADIR_BACKUP_FILE) == ERR_OK ||
+           store_find(&source->store, SUMS_FILE) == ERR_OK;
 }
 
 /* Backups of older versions have only the time in their name, which was taken a moment later. */
@@ -94,6 +122,15 @@ bool source_refuse(const char *format, ...)
     fprintf(stderr, "\nNothing was restored.\n");
     va_end(args);
     return false;
+}
+
+bool source_refuse_damaged(const struct source *source, struct span problem)
+{
+    while (problem.len > 0 && problem.ptr[problem.len - 1] == '\n')
+        problem.len--;
+    return source_refuse("%.*s\nUse another backup, or rescue this one: run `sierradb backup "
+                         "NEW_DIR --offline -d %s`, and restore the backup that it makes.",
+                         (int)problem.len, (const char *)problem.ptr, source->store.dir);
 }
 
 struct wal_config source_log(const struct source *source, uint32_t bucket)
@@ -131,6 +168,9 @@ static struct choice choice_read(const struct source *source, const json_t *fact
         .commit_idx = (uint64_t)json_integer_value(commit_idx != NULL ? commit_idx : idx),
         .events = (uint64_t)json_integer_value(json_object_get(facts, "events")),
         .warnings = json_object_get(facts, "warnings"),
+        .end_lost = read_flag(facts, "end_lost", "the end of its log is lost"),
+        .may_lag = read_flag(facts, "may_lag", "may lack its last events"),
+        .dropped_deletions = json_string_value(json_object_get(facts, "dropped_deletions")),
         .reached = (uint64_t)json_integer_value(json_object_get(facts, "reached")),
         .note = json_string_value(json_object_get(facts, "note")),
         .lacks_groups = json_is_false(json_object_get(facts, "has_groups")),
@@ -148,6 +188,19 @@ static struct choice choice_read(const struct source *source, const json_t *fact
             return choice;
         choice.corrupt |= choice.warnings != NULL && copy_is_corrupt(sums, bucket, choice.segments);
     }
+}
+
+/* Backups of older versions lack the field, and have the phrase in a warning instead. */
+static bool read_flag(const json_t *facts, const char *name, const char *phrase)
+{
+    const json_t *flag = json_object_get(facts, name);
+    const json_t *warnings = json_object_get(facts, "warnings");
+    for (size_t i = 0; flag == NULL && i < json_array_size(warnings); i++) {
+        const char *text = json_string_value(json_array_get(warnings, i));
+        if (text != NULL && strstr(text, phrase) != NULL)
+            return true;
+    }
+    return json_is_true(flag);
 }
 
 bool choice_check(const struct choice *choice, uint32_t bucket)

@@ -25,21 +25,30 @@ struct choice {
     int lookup_errno;       /* the error that has ended the count of segments, or 0 */
     const json_t *warnings; /* the warnings of an incomplete backup; may be NULL */
     bool corrupt;           /* Some of the segments are corrupt. */
+    bool end_lost;          /* The log went on beyond `idx`. */
+    bool may_lag;           /* The log is a replica's, and may lack its last entries. */
     /* The remaining fields are for an unpacked log. A cut keeps the entries up to `kept`, unless
      * its idx is 0. */
     struct wal_point kept;
     uint64_t kept_segment;
     uint64_t reached; /* the position of its last event, before any cut */
     const char *note; /* a warning that leaves the data complete; may be NULL */
+    /* The records of the deletions beyond a lost end, in hexadecimal; may be NULL. */
+    const char *dropped_deletions;
     bool lacks_groups, lacks_emptied_prepares; /* The log needn't be searched for these. */
 };
 
 /* Reads the backup's description from source->store.dir. Its logs are checked later, when it is
  * known which are needed. The caller calls source_close either way. */
 bool source_open(struct source *source);
+/* Reads only backup.json, of a backup that may be damaged, and prints nothing. `facts` stays NULL
+ * if that file is missing or corrupt. Returns false if the directory is no backup. */
+bool source_open_damaged(struct source *source);
 void source_close(struct source *source);
 /* Prints what is wrong with a backup to stderr, and returns false. */
 bool source_refuse(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* Does the same for files that are missing or corrupt, and names the way out. */
+bool source_refuse_damaged(const struct source *source, struct span problem);
 /* Returns the identity of this bucket's files, without segment_bytes. */
 struct wal_config source_log(const struct source *source, uint32_t bucket);
 /* Returns what the backup has of the bucket, or a zeroed struct. */

@@ -20,6 +20,7 @@
 #include "common/cli/table.h"
 #include "common/cli/terminal.h"
 #include "common/datadir_write.h"
+#include "common/generation.h"
 #include "common/layout.h"
 #include "supervisor/files/aside.h"
 #include "supervisor/files/sums.h"
@@ -125,17 +126,25 @@ static bool read_meta(struct verify *verify)
     return err == ERR_OK;
 }
 
-/* Checks the files against SHA256SUMS, which only a backup has. */
+/* Checks the files against SHA256SUMS, which only a backup has. Its last line is that of
+ * backup.json, so a file without that line is cut short. */
 static void check_sums(struct verify *verify)
 {
     struct buf sums = {0}, wrong = {0};
-    if (sums_read(verify->dir, &sums) == ERR_OK) {
+    char sum[SUM_TEXT_SIZE];
+    const enum err err = sums_read(verify->dir, &sums);
+    if (err == ERR_OK && sums_find(buf_span(&sums), DATADIR_BACKUP_FILE, sum)) {
         progress_begin(&verify->progress, "check of sums",
                        sums_bytes(buf_span(&sums), verify->dir));
-        if (!sums_check(buf_span(&sums), verify->dir, progress_told, &verify->progress, &wrong))
-            verify->refused = strndup((char *)wrong.ptr, wrong.len);
+        (void)sums_check(buf_span(&sums), verify->dir, progress_told, &verify->progress, &wrong);
         progress_end(&verify->progress);
+    } else if (err == ERR_OK ||
+               tree_find(layout_path(verify->dir, DATADIR_BACKUP_FILE).text) == ERR_OK) {
+        buf_printf(&wrong, "%s/" SUMS_FILE ": %s, so the backup may lack files", verify->dir,
+                   err == ERR_NOTFOUND ? "missing" : "damaged");
     }
+    if (wrong.len > 0)
+        verify->refused = strndup((char *)wrong.ptr, wrong.len);
     buf_release(&sums);
     buf_release(&wrong);
 }
@@ -170,8 +179,11 @@ static bool find_buckets(struct verify *verify)
         };
         verify->bytes += bucket_bytes(dir);
     }
-    /* A node of a cluster may hold no replica. */
-    if (verify->buckets_count > 0 || meta->listed || meta->node_count > meta->replication_factor)
+    /* A node of a cluster may hold no replica, and `restore --truncate` may leave no log. */
+    const bool is_restored =
+        meta->generation != GENERATION_NONE && meta->generation != GENERATION_INITIAL;
+    if (verify->buckets_count > 0 || meta->listed || meta->node_count > meta->replication_factor ||
+        is_restored)
         return true;
     fprintf(stderr, "%s/buckets: no bucket's directory there\n", verify->dir);
     return false;
