@@ -153,6 +153,8 @@ static void check_sums(struct verify *verify)
 static bool find_buckets(struct verify *verify)
 {
     const struct meta *meta = verify->meta;
+    verify->buckets = calloc(meta->bucket_count, sizeof *verify->buckets);
+    ASSERT(verify->buckets != NULL);
     for (uint32_t i = 0; i < meta->bucket_count; i++) {
         const struct layout_path path = layout_bucket(verify->dir, i);
         const char *dir = path.text;
@@ -160,9 +162,6 @@ static bool find_buckets(struct verify *verify)
         bool exists = stat(dir, &stat_of) == 0 && S_ISDIR(stat_of.st_mode);
         if (!exists && !meta_had_log(meta, i))
             continue;
-        verify->buckets =
-            realloc(verify->buckets, (verify->buckets_count + 1) * sizeof *verify->buckets);
-        ASSERT(verify->buckets != NULL);
         verify->buckets[verify->buckets_count++] = (struct verify_bucket){
             .bucket = i,
             .bucket_count = meta->bucket_count,

@@ -216,7 +216,8 @@ def test_a_log_with_fewer_events_than_its_backup_names_is_refused(node, backup, 
     write_sums(short)
     done = node.cli("restore", str(short), "-d", str(folder), check=False)
     assert done.returncode == 1 and "bucket 0 ends after" in done.stderr and count_events(folder) == 0, done
-    node.cli("restore", str(back_up(node, short, tmp_path / "rescue")), "-d", str(folder))
+    done = node.cli("restore", str(back_up(node, short, tmp_path / "rescue", status=1)), "-d", str(folder))
+    assert "the end of its log is lost" in done.stderr
     assert 0 < count_events(folder) == count_events(short) < EVENTS
 
 
