@@ -94,11 +94,10 @@ def erase(world: World, ref: str, versions: Sequence[int]) -> None:
 
 
 def mark_erased(event: Event, is_certain: bool = True) -> None:
-    """Records an erasure. A schedule and its copy go together, unless one of them may have been trimmed. When the
-    request is repeated, an event with an id from the server can be taken for the copy of a schedule that it has
-    cancelled."""
+    """Records an erasure. A schedule and its copy go together, also if they are trimmed. When the request is repeated,
+    an event with an id from the server can be taken for the copy of a schedule that it has cancelled."""
     if twin := event.twin:
-        twin.is_erased |= is_certain and event.is_promised and twin.is_promised and not event.stream.retentions()
+        twin.is_erased |= is_certain
         twin.may_be_erased = True
     for before in event.stream.events[:event.version][-1:]:
         # An id that the server has chosen is a UUID of version 7.
@@ -137,8 +136,7 @@ def erase_below(world: World, ref: str, version: int) -> None:
     world.store.ask("XDELEX", ref, "IDS", "BELOW", version, is_write=True)
     catch_up(world, stream.partition)
     for event in stream.events[:version]:
-        event.is_erased |= event.version < known
-        event.may_be_erased = True
+        mark_erased(event, is_certain=event.version < known)
     observe(world, stream)
 
 
@@ -155,10 +153,7 @@ def erase_bounded(world: World, ref: str, versions: Sequence[int], is_through: b
     stream.may_lack_retention |= is_through and events[-1] is stream.events[-1]
     catch_up(world, stream.partition)
     for event in events:
-        if is_through:
-            event.is_erased = True
-        else:
-            mark_erased(event)
+        mark_erased(event)
     observe(world, stream)
 
 

@@ -193,7 +193,7 @@ static enum err resolve(struct writer *writer, uint32_t partition,
                                       .first = first,
                                       .erased_below = trims_erased_below(ask, ends.next),
                                       .count = first - ends.first};
-    if (err != ERR_OK || ask->kind != DELETION_EVENTS)
+    if (err != ERR_OK || (ask->kind != DELETION_EVENTS && ask->kind != DELETION_STREAM))
         return err;
     return erase_ids_select(writer, partition, ask, ret_deletion);
 }

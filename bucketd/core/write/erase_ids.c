@@ -13,6 +13,8 @@
  * queue doesn't grow. Replies count only what was named. The resulting list ascends, without
  * repeats.
  *
+ * An erasure of all versions below some number needs only step 4, for the last of them.
+ *
  * An erasure removes an event's content, and a trim only hides the versions below the stream's
  * beginning, `first`. A *pending* event is one that a consumer group hasn't acknowledged. The flag
  * DELETION_ACKNOWLEDGES stands for XACKDEL, and DELETION_DEQUEUES for that and XDELEX. ERR_AGAIN
@@ -21,6 +23,7 @@
 
 #include "bucketd/core/events/ack_floor.h"
 #include "bucketd/core/log/event.h"
+#include "bucketd/core/write/copy_id.h"
 
 /* One deletion moves its stream's beginning past at most this many events. The next one goes on. */
 #define PASSED_MAX 100000U
@@ -35,12 +38,13 @@ enum state { STATE_EVENT, STATE_SCHEDULE, STATE_ERASED };
 /* A summary of an event, which is kept while its neighbour is read. */
 struct sight {
     enum state state;
+    struct uuid event_id;
     uint64_t time_ms; /* the event's timestamp, or for a schedule when it is due */
     /* The content is the same for a schedule and its copy. It is valid until the next read, unless
      * keep_content has copied it. */
     struct span content[CONTENT_PARTS];
-    /* Like every copy, the event is alone in its transaction, and has a time-based id (UUIDv7). */
-    bool may_be_copy;
+    bool may_be_copy;     /* see has_header_of_copy */
+    bool may_be_schedule; /* Its type is SCHEDULED_NAME, also after an import, or is lost. */
 };
 
 struct selection {
@@ -54,6 +58,7 @@ struct selection {
 };
 
 static void select_below(struct append_scratch *scratch, uint64_t below, struct deletion *deletion);
+static enum err select_last_copy(struct selection *selection);
 static enum err select_versions(struct selection *selection);
 static const struct group *find_group(const struct selection *selection);
 static enum err select_version(struct selection *selection, uint64_t version,
@@ -76,14 +81,38 @@ static bool has_same_content(const struct sight *one, const struct sight *other)
     return true;
 }
 
-/* Returns true if `next` is the copy of `schedule`. An erased event has no content to compare, and
- * counts as the copy if its header fits. That may erase a schedule that was replaced when it was
- * overdue, which does less harm than keeping content. */
+/* Every copy is alone in its transaction, and follows an event that wasn't trimmed then. The leader
+ * takes the time in its id, its timestamp and its lowest possible position from one reading of the
+ * clock. */
+static bool has_header_of_copy(const struct event_view *event)
+{
+    return event->count == 1 && event->first_before < event->version &&
+           event_id_time(&event->event_id) == event->timestamp_ms &&
+           event->position / POSITIONS_PER_MS >= event->timestamp_ms;
+}
+
+/* Returns true if `next` is the copy of `schedule`. Their ids prove that, unless a leader of
+ * version 0.6.0 or earlier has fired it. Such a copy is known by its header and its content, while
+ * the schedule has its own. An erased event has no content to compare, and counts as the copy if
+ * its header fits. That may erase a schedule that was replaced when it was overdue, which does less
+ * harm than keeping content. */
 static bool is_copy(const struct sight *schedule, const struct sight *next)
 {
-    return schedule->state == STATE_SCHEDULE && next->state != STATE_SCHEDULE &&
+    const bool has_time_based_id = next->event_id.bytes[6] >> 4 == 7;
+    if (next->state == STATE_SCHEDULE || !has_time_based_id)
+        return false;
+    if (copy_id_matches(&schedule->event_id, &next->event_id))
+        return true;
+    return schedule->state == STATE_SCHEDULE && next->may_be_copy &&
            next->time_ms >= schedule->time_ms &&
-           (next->state == STATE_ERASED ? next->may_be_copy : has_same_content(schedule, next));
+           (next->state == STATE_ERASED || has_same_content(schedule, next));
+}
+
+/* A trimmed event may have lost its content on this replica only, and projections still have it. */
+static bool needs_erasure(const struct selection *selection, uint64_t version,
+                          const struct sight *sight)
+{
+    return sight->state != STATE_ERASED || version < selection->deletion->first_before;
 }
 
 /* Returns the first version that may still be added to the list. */
@@ -105,10 +134,9 @@ enum err erase_ids_select(struct writer *writer, uint32_t partition,
 {
     struct events *events = writer->events;
     struct append_scratch *scratch = &events->append;
-    if ((ask->flags & DELETION_LEADING) != 0) {
+    const bool is_leading = (ask->flags & DELETION_LEADING) != 0;
+    if (is_leading)
         select_below(scratch, ask->number, deletion);
-        return ERR_OK;
-    }
     struct selection selection = {
         events,
         ask,
@@ -122,8 +150,29 @@ enum err erase_ids_select(struct writer *writer, uint32_t partition,
         return ERR_READ;
     selection.decision->group =
         (ask->flags & DELETION_ACKNOWLEDGES) != 0 ? find_group(&selection) : NULL;
-    const enum err err = select_versions(&selection);
+    const enum err err = is_leading || ask->kind == DELETION_STREAM ? select_last_copy(&selection)
+                                                                    : select_versions(&selection);
     buf_release(&selection.kept);
+    return err;
+}
+
+/* Extends the erased range by one version, if that is the copy of its last one. Readers of the
+ * deletion log expect only a range in such a record. */
+static enum err select_last_copy(struct selection *selection)
+{
+    struct deletion *deletion = selection->deletion;
+    const uint64_t end = deletion->erased_below;
+    struct sight last;
+    bool has_copy = false;
+    if (end == 0 || end == deletion->next)
+        return ERR_OK;
+    enum err err = look_beside(selection, end - 1, &last);
+    if (err != ERR_OK)
+        return err;
+    keep_content(selection, &last);
+    err = find_copy(selection, end - 1, &last, &has_copy);
+    deletion->erased_below += has_copy;
+    deletion->first = max_u64(deletion->first, deletion->erased_below);
     return err;
 }
 
@@ -219,29 +268,28 @@ static enum err select_version(struct selection *selection, uint64_t version,
     if (err != ERR_OK || stays)
         return err;
     err = list_schedules(selection, version, &own);
-    if (err != ERR_OK || (!is_trimmed && own.state == STATE_ERASED))
+    if (err != ERR_OK)
         return err;
-    if (!is_trimmed)
+    if (!is_trimmed && own.state != STATE_ERASED)
         *ret_outcome = OUTCOME_ERASED;
-    list(selection, version);
+    if (needs_erasure(selection, version, &own))
+        list(selection, version);
     if (has_copy)
         list(selection, version + 1);
     return ERR_OK;
 }
 
-/* Tells whether a schedule's copy follows it. Compaction may empty a trimmed schedule at any time,
- * so a visible copy never goes with a trimmed one. */
+/* Tells whether the event is a schedule, followed by a copy that must be erased with it. */
 static enum err find_copy(struct selection *selection, uint64_t version, const struct sight *own,
                           bool *ret_has_copy)
 {
     const struct deletion *deletion = selection->deletion;
     struct sight next;
-    if (own->state != STATE_SCHEDULE || version + 1 == deletion->next ||
-        version + 1 == deletion->first)
+    if (!own->may_be_schedule || version + 1 == deletion->next)
         return ERR_OK;
     const enum err err = look_beside(selection, version + 1, &next);
     if (err == ERR_OK)
-        *ret_has_copy = next.state == STATE_EVENT && is_copy(own, &next);
+        *ret_has_copy = needs_erasure(selection, version + 1, &next) && is_copy(own, &next);
     return err;
 }
 
@@ -262,7 +310,9 @@ static enum err list_schedules(struct selection *selection, uint64_t version,
         const enum err err = look_beside(selection, low - 1, &before);
         if (err != ERR_OK)
             return err;
-        if (dequeues ? before.state != STATE_SCHEDULE : !is_copy(&before, own))
+        const bool is_own = low == version && is_copy(&before, own);
+        if (is_own ? !needs_erasure(selection, low - 1, &before)
+                   : !dequeues || before.state != STATE_SCHEDULE)
             break;
     }
     for (; low < version; low++)
@@ -282,8 +332,11 @@ static enum err look(struct selection *selection, uint64_t version, struct sight
     pager_found(events->scans.pager, ++selection->reads);
     *ret_sight =
         (struct sight){.state = STATE_ERASED,
+                       .event_id = event.event_id,
                        .time_ms = event.timestamp_ms,
-                       .may_be_copy = event.count == 1 && event.event_id.bytes[6] >> 4 == 7};
+                       .may_be_copy = has_header_of_copy(&event),
+                       .may_be_schedule = span_equal(event.name, span_str(ERASED_NAME)) ||
+                                          span_equal(event.name, span_str(SCHEDULED_NAME))};
     if ((event.more & MORE_EMPTIED) != 0 ||
         (version >= selection->deletion->first_before &&
          deletions_will_take(events->deletions, of->partition, of->stream, version)))
@@ -339,9 +392,9 @@ static enum err pass_erased(struct selection *selection)
             deletion->first = at + 1;
     }
     /* Only ended schedules were seen, as far as one deletion looks. They are passed, or no deletion
-     * would ever get beyond them. */
+     * would ever get beyond them. The last one stays, because its copy may follow. */
     if (at == end && end < deletion->next && deletion->first == deletion->first_before)
-        deletion->first = end;
+        deletion->first = end - 1;
     if (deletion->first > deletion->first_before)
         deletion->erased_below = deletion->first;
     struct span *versions = &deletion->versions;

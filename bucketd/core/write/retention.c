@@ -22,8 +22,9 @@ bool retention_check(struct writer *writer, uint32_t link, const struct msg_appe
     const struct stream_ref stream = {
         partition, &ask->partition_key, ask->stream, {deletion->first_before, deletion->next}};
     struct stored_retention before;
+    /* An erasure that reaches the end only by a schedule's copy keeps the setting. */
     const bool ends_stream =
-        ask->kind == DELETION_STREAM && deletion->erased_below == deletion->next;
+        ask->kind == DELETION_STREAM && trims_erased_below(ask, deletion->next) == deletion->next;
     if (ask->kind != DELETION_CONFIGURE && !ends_stream)
         return true;
     const enum err err = evicted_find_setting(events, &stream, &before);

@@ -11,6 +11,7 @@
 #include "bucketd/core/write/write.h"
 
 #include "bucketd/core/log/event.h"
+#include "bucketd/core/write/copy_id.h"
 #include "common/stream_name.h"
 
 /* If the clock goes back by more than this, all timers are reset to their due times. */
@@ -124,9 +125,10 @@ static enum err prepare_copy(struct writer *writer, const struct schedule_timer 
     if (store_await_turn(writer, &write) != ERR_OK)
         return ERR_HELD;
     events->env->ops->random(events->env, random, sizeof random);
+    const struct uuid id =
+        copy_id_make(&event.event_id, uuid_event_id(time_ms, uuid_hash(&key), random));
     writer->copy.len = 0;
-    rec_pack_new_event(&writer->copy, &(struct rec_new_event){.event_id = uuid_event_id(
-                                                                  time_ms, uuid_hash(&key), random),
+    rec_pack_new_event(&writer->copy, &(struct rec_new_event){.event_id = id,
                                                               .timestamp_ms = time_ms,
                                                               .stream = event.stream,
                                                               .name = found.name,

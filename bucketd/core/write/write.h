@@ -234,8 +234,8 @@ bool deletes_fit_done(struct events *events);
 void deletes_load(struct events *events);
 
 /* --- erase_ids.c --- */
-/* Completes a deletion of the kind DELETION_EVENTS. It puts each version's outcome into the
- * scratch, and the acknowledgements into the consumers' decision. */
+/* Completes a deletion of the kind DELETION_EVENTS or DELETION_STREAM. It puts each version's
+ * outcome into the scratch, and the acknowledgements into the consumers' decision. */
 enum err erase_ids_select(struct writer *writer, uint32_t partition,
                           const struct rec_deletion_ask *ask, struct deletion *deletion) MUST_CHECK;
 
