@@ -493,6 +493,9 @@ static bool expected_version(struct args *args, struct append_args *event)
         event->expect = EXPECT_EXISTS;
     } else if (args_take_word(args, "EMPTY")) {
         event->expect = EXPECT_EMPTY;
+    } else if (args_take_word(args, "NEW")) {
+        event->expect = EXPECT_EMPTY;
+        event->expect_version = 1; /* The stream must never have had an event. */
     } else {
         event->expect = EXPECT_VERSION;
         return args_u64(args, "EXPECTED_VERSION any, exists, empty or number",

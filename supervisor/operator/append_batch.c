@@ -8,6 +8,7 @@
 #include "common/clock.h"
 #include "common/limits.h"
 #include "common/utf8.h"
+#include "proto/client/commands.h"
 #include "proto/key.h"
 
 #define BATCH_BYTES_MAX (16U << 20)
@@ -25,13 +26,16 @@ static bool is_event_id(struct span text, const struct uuid *key);
 static bool plan_round(struct append_batch *batch, unsigned *first, struct round *round);
 static bool has_partition(const struct round *round, uint32_t partition);
 static bool run_round(struct append_batch *batch, const struct round *round);
-static void add_to_pipeline(struct append_batch *batch, const struct packed_command *command,
-                            unsigned more_arguments);
+static void add_to_pipeline(struct append_batch *batch, const struct batch_line *line,
+                            const struct packed_command *command, unsigned more_arguments);
+static bool is_probe(const struct append_batch *batch, const struct batch_line *line);
 static bool find_old_form(struct append_batch *batch, struct batch_line *line);
 static bool exchange(struct append_batch *batch, uint64_t number, struct span *ret_reply);
 static bool reconnect(struct append_batch *batch, uint64_t number);
 static void take_reply(struct append_batch *batch, struct batch_line *line, bool is_first,
                        struct span reply);
+static void take_stored(struct append_batch *batch, struct batch_line *line, struct span reply);
+static void take_probe(struct append_batch *batch, struct batch_line *line, struct span text);
 static bool is_unknown(const struct batch_line *line, struct span text);
 
 static bool begins_with(struct span text, const char *start)
@@ -70,6 +74,7 @@ bool append_batch_add(struct append_batch *batch, const struct batch_entry *entr
     *line = (struct batch_line){
         .number = entry->number,
         .command = pack_command(event, &key, &batch->commands),
+        .version = event->version,
         .partition = (uint32_t)(uuid_hash(&key) % max_u64(batch->connection.partition_count, 1)),
         .is_deletion = entry->is_deletion,
         .outcome = LINE_PENDING,
@@ -131,18 +136,13 @@ static struct packed_command pack_command(const struct event_line *event, const 
                                           struct buf *out)
 {
     char id[UUID_TEXT_LEN];
-    char expected[24];
     char timestamp[24];
     struct {
         const char *name;
         struct span value;
-    } options[] = {{"EVENT_ID", event->id},
-                   {"EXPECTED_VERSION", {0}},
-                   {"TIMESTAMP", {0}},
-                   {"PAYLOAD", event->payload},
-                   {"METADATA", event->metadata},
-                   {"TAGS", event->tags},
-                   {"COMMAND_HASH", event->command_hash}};
+    } options[] = {{"EVENT_ID", event->id},     {"TIMESTAMP", {0}},
+                   {"PAYLOAD", event->payload}, {"METADATA", event->metadata},
+                   {"TAGS", event->tags},       {"COMMAND_HASH", event->command_hash}};
     if (event->id.len == 0) {
         uint8_t random[16];
         ASSERT(getrandom(random, sizeof random, 0) == sizeof random);
@@ -152,13 +152,9 @@ static struct packed_command pack_command(const struct event_line *event, const 
     } else if (!is_event_id(event->id, key)) {
         options[0].name = "IDEMPOTENCY_KEY";
     }
-    if (event->version != EVENT_NOT_GIVEN) {
-        (void)snprintf(expected, sizeof expected, "%lu", event->version - 1);
-        options[1].value = span_str(event->version == 0 ? "empty" : expected);
-    }
     if (event->timestamp_ms != EVENT_NOT_GIVEN) {
         (void)snprintf(timestamp, sizeof timestamp, "%lu", event->timestamp_ms);
-        options[2].value = span_str(timestamp);
+        options[1].value = span_str(timestamp);
     }
     struct packed_command command = {.at = out->len, .count = 3};
     resp_command_add(out, span_str("EAPPEND"));
@@ -226,7 +222,8 @@ static bool run_round(struct append_batch *batch, const struct round *round)
     (void)snprintf(chain, sizeof chain, "%lu", ++batch->rounds);
     buf_clear(&batch->pipeline, BATCH_BYTES_MAX);
     for (unsigned i = 0; i < round->count; i++) {
-        add_to_pipeline(batch, &round->lines[i]->command, batch->lacks_chains ? 0 : 3);
+        add_to_pipeline(batch, round->lines[i], &round->lines[i]->command,
+                        batch->lacks_chains ? 0 : 3);
         if (batch->lacks_chains)
             continue;
         (void)snprintf(link, sizeof link, "%u", i);
@@ -252,11 +249,29 @@ static bool run_round(struct append_batch *batch, const struct round *round)
     return true;
 }
 
-static void add_to_pipeline(struct append_batch *batch, const struct packed_command *command,
-                            unsigned more_arguments)
+static void add_to_pipeline(struct append_batch *batch, const struct batch_line *line,
+                            const struct packed_command *command, unsigned more_arguments)
 {
-    resp_command_head(&batch->pipeline, command->count + more_arguments);
+    const bool has_version = line->version != EVENT_NOT_GIVEN;
+    char number[24];
+    const char *expected = batch->lacks_new ? "empty" : "new";
+    resp_command_head(&batch->pipeline, command->count + (has_version ? 2 : 0) + more_arguments);
     buf_append(&batch->pipeline, batch->commands.ptr + command->at, command->len);
+    if (!has_version)
+        return;
+    if (line->version > 0 || is_probe(batch, line)) {
+        (void)snprintf(number, sizeof number, "%lu",
+                       line->version > 0 ? line->version - 1 : VERSION_NEVER);
+        expected = number;
+    }
+    resp_command_add(&batch->pipeline, span_str("EXPECTED_VERSION"));
+    resp_command_add(&batch->pipeline, span_str(expected));
+}
+
+/* A deletion log is never deleted, so its placeholders need no probe. */
+static bool is_probe(const struct append_batch *batch, const struct batch_line *line)
+{
+    return batch->lacks_new && line->version == 0 && !line->is_probed && !line->is_deletion;
 }
 
 /* The line's id is stored, so this command stores nothing. Returns false if the node is gone. */
@@ -264,7 +279,7 @@ static bool find_old_form(struct append_batch *batch, struct batch_line *line)
 {
     struct span reply;
     batch->pipeline.len = 0;
-    add_to_pipeline(batch, &line->old_form, 0);
+    add_to_pipeline(batch, line, &line->old_form, 0);
     line->old_form.count = 0;
     if (!exchange(batch, line->number, &reply))
         return false;
@@ -303,14 +318,17 @@ static void take_reply(struct append_batch *batch, struct batch_line *line, bool
 {
     const bool is_error = reply.ptr[0] == '-';
     const struct span text = is_error ? span_of(reply.ptr + 1, reply.len - 3) : span_str("");
-    if (begins_with(text, "UPGRADE this bucket's leader ") ||
-        begins_with(text, "INVALIDARG unexpected string 'CHAIN'")) {
+    if (begins_with(text, "UPGRADE this bucket's leader ")) {
         batch->lacks_chains = true;
+    } else if (begins_with(text, "INVALIDARG unexpected string 'CHAIN'") ||
+               begins_with(text, "INVALIDARG unexpected string 'new'")) {
+        batch->lacks_chains = batch->lacks_new = true;
+    } else if (is_probe(batch, line) && begins_with(text, "WRONGVER ")) {
+        take_probe(batch, line, text);
     } else if (line->is_deletion && placeholders_on_reply(&batch->placeholders, reply)) {
         line->outcome = LINE_OF_DELETION;
     } else if (!is_error) {
-        placeholders_on_stored(&batch->placeholders, reply);
-        line->outcome = LINE_STORED;
+        take_stored(batch, line, reply);
     } else if (line->old_form.count > 0 && begins_with(text, "EXISTS ")) {
         line->outcome = LINE_EXISTS;
     } else {
@@ -320,6 +338,35 @@ static void take_reply(struct append_batch *batch, struct batch_line *line, bool
         line->outcome = line->may_be_stored ? LINE_UNKNOWN : LINE_REFUSED;
         append_batch_fail(batch, line->number, text);
     }
+}
+
+/* Outside a chain, a repeated id gets the first reply, whatever version is expected. */
+static void take_stored(struct append_batch *batch, struct batch_line *line, struct span reply)
+{
+    struct resp_item stored;
+    char text[96];
+    const bool is_chained = !batch->lacks_chains && line->outcome != LINE_EXISTS;
+    if (!is_chained && line->version != EVENT_NOT_GIVEN &&
+        client_field_of(reply, "stream_version", &stored) &&
+        resp_text_number(stored.text) != line->version) {
+        (void)snprintf(text, sizeof text, "WRONGVER the event is already stored as version %lu",
+                       resp_text_number(stored.text));
+        line->outcome = LINE_REFUSED;
+        append_batch_fail(batch, line->number, span_str(text));
+        return;
+    }
+    placeholders_on_stored(&batch->placeholders, reply);
+    line->outcome = LINE_STORED;
+}
+
+static void take_probe(struct append_batch *batch, struct batch_line *line, struct span text)
+{
+    line->is_probed = begins_with(text, "WRONGVER current stream version is empty ");
+    if (line->is_probed)
+        return;
+    line->outcome = LINE_REFUSED;
+    append_batch_fail(batch, line->number,
+                      span_str("WRONGVER the stream has had events, so version 0 is taken"));
 }
 
 /* Only some errors also speak for an earlier copy of the line. */

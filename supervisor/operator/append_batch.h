@@ -6,7 +6,9 @@
  * the node skips the lines after a failure. If that failure turns out to be none, or the connection
  * is lost, the next round sends the rest again. Each event has an id, so it is stored once.
  *
- * An older node knows no chains. A round then has at most one line for each partition. */
+ * An older node knows no chains. A round then has at most one line for each partition. Nor does it
+ * know EXPECTED_VERSION new, and `empty` also matches a deleted stream. So a line of version 0 is
+ * first sent as a *probe*, with an impossible version, whose refusal names the stream's. */
 #pragma once
 
 #include "supervisor/operator/connection.h"
@@ -23,7 +25,7 @@ enum line_outcome {
     LINE_EXISTS,      /* Its id is taken, perhaps by its old form. */
 };
 
-/* A packed EAPPEND without its head, so that further arguments can follow. */
+/* A packed EAPPEND without its head and EXPECTED_VERSION, so that further arguments can follow. */
 struct packed_command {
     size_t at, len; /* in the batch's `commands` */
     uint32_t count; /* of its arguments; 0: there is no command */
@@ -42,8 +44,10 @@ struct batch_line {
     struct packed_command command;
     /* Older versions stored all fields as they came. This command finds such an event. */
     struct packed_command old_form;
+    uint64_t version; /* the one that the event must have, or EVENT_NOT_GIVEN */
     uint32_t partition;
     bool is_deletion;
+    bool is_probed;     /* A probe has found that the stream has never had an event. */
     bool may_be_stored; /* A copy was sent, and nobody has said what became of it. */
     enum line_outcome outcome;
 };
@@ -57,6 +61,7 @@ struct append_batch {
     struct buf commands, pipeline;
     uint64_t rounds;
     bool lacks_chains;
+    bool lacks_new;     /* The node doesn't know EXPECTED_VERSION new, nor chains. */
     uint64_t stored;    /* the events of all batches before this one */
     uint64_t stored_to; /* the last line of them */
     uint64_t old_lines; /* those that an older version has stored in their old form */

@@ -17,10 +17,6 @@
 #include "proto/key.h"
 #include "proto/resp_reply.h"
 
-/* No stream reaches this version. A retry is recognised before its version is checked, so an append
- * with this version only asks whether the event is stored. */
-#define VERSION_NEVER (UINT64_MAX - 1)
-
 struct partition_ends {
     uint64_t of_lines; /* the sequence after that of the last line; 0: there was none */
     uint64_t of_store; /* the same of the store, when it was asked */

@@ -8,6 +8,10 @@
 
 #include "supervisor/operator/event_line.h"
 
+/* No stream reaches this version. A retry is recognised before its version is checked, so an append
+ * with this version only asks whether the event is stored. */
+#define VERSION_NEVER (UINT64_MAX - 1)
+
 struct placeholders {
     struct partition_ends *partitions;
     uint32_t partition_count;

@@ -4,6 +4,7 @@
  * - A duplicate: all ids are stored, as one transaction with the same order, key and content.
  * - A conflict, ERR_EXISTS: some id is stored, but not in that way. So is a request whose request
  *   id (idempotency key) is found to have stored other events in its streams.
+ * - ERR_WRONGVER: a duplicate in a chain (events/order.h) expects another version than it has.
  * - ERR_REPEAT: an event records a command of ECOMMIT that another request has committed.
  * - A new request: none of its ids is stored. A lookup that fails is never taken for this.
  *
@@ -34,6 +35,8 @@ static enum err find_in_stream(struct events *events, const struct msg_append_re
                                struct rec_new_event *event);
 static int compare_streams(const void *a, const void *b);
 static enum err judge_command(const struct command_record *asked, const struct event_view *stored);
+static bool contradicts_version(const struct msg_append_req *req,
+                                const struct append_scratch *scratch);
 static bool same_size(const struct msg_append_req *req, const struct event_view *stored);
 static bool same_content(const struct rec_new_event *asked, const struct event_view *stored);
 static bool same_schedule(struct span asked, struct span stored);
@@ -83,8 +86,10 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
         if (!same)
             break;
     }
+    if (found->event_id != NULL && !same)
+        return ERR_EXISTS;
     if (found->event_id != NULL)
-        return same ? ERR_OK : ERR_EXISTS;
+        return contradicts_version(req, scratch) ? ERR_WRONGVER : ERR_OK;
     return req->request_id.len > 0 ? find_earlier_request(events, req, found) : ERR_NOTFOUND;
 }
 
@@ -127,15 +132,17 @@ void duplicates_refuse(struct events *events, uint32_t link, const struct msg_ap
                           .watermark = wal_next_seq(events->wal, (uint32_t)req->partition),
                           .position = found->position},
                       false);
-    } else if (err == ERR_EXISTS) {
+    } else if (err == ERR_EXISTS || err == ERR_WRONGVER) {
         char id[UUID_TEXT_LEN + 1] = {0};
         char text[96];
         uuid_format(found->event_id, id);
         int len = snprintf(text, sizeof text, "event %s already stored", id);
+        if (err == ERR_WRONGVER)
+            len += snprintf(text + len, sizeof text - (size_t)len, " as version %lu",
+                            events->append.events[0].version);
         checks_refuse(events, link,
-                      &(struct msg_fail_reply){.req_id = req->req_id,
-                                               .error = ERR_EXISTS,
-                                               .text = span_of(text, (size_t)len)},
+                      &(struct msg_fail_reply){
+                          .req_id = req->req_id, .error = err, .text = span_of(text, (size_t)len)},
                       false);
     }
 }
@@ -249,6 +256,22 @@ static enum err judge_command(const struct command_record *asked, const struct e
         return ERR_EXISTS;
     const bool is_own = record.request_hash == asked->request_hash && !record.is_copy;
     return is_own ? ERR_OK : ERR_REPEAT;
+}
+
+/* A chain's link must not pass for stored under a version that it doesn't have. Other retries may
+ * have read their stream again, and a placeholder of the deletion log is looked up with an
+ * impossible version. */
+static bool contradicts_version(const struct msg_append_req *req,
+                                const struct append_scratch *scratch)
+{
+    const struct rec_new_event *asked = &scratch->records[0];
+    const uint64_t version = scratch->events[0].version;
+    if ((req->flags & APPEND_CHAINED) == 0 || is_deletions(&req->partition_key, asked->stream))
+        return false;
+    if (asked->expect == EXPECT_EMPTY)
+        return asked->expect_version == 1 && version != 0;
+    return asked->expect == EXPECT_VERSION &&
+           (version == 0 || version - 1 != asked->expect_version);
 }
 
 /* Compares the numbers of events. Only events count, because guards and acknowledgements on other
