@@ -5,7 +5,8 @@ certificate_lib = static_library('certificate', 'tls/certificate.c',
 resp_lib = static_library('resp', 'resp/inline.c', 'resp/input.c', 'resp/reader.c', 'resp/types.c', 'resp/writer.c',
   include_directories: root, link_with: common_lib)
 # What ECLUSTER answers.
-cluster_view_lib = static_library('cluster_view', 'cluster/view.c', 'cluster/size_notes.c', 'cluster/zone_notes.c',
+cluster_view_lib = static_library('cluster_view', 'cluster/view.c', 'cluster/outlook.c',
+  'cluster/size_notes.c', 'cluster/zone_notes.c',
   include_directories: root, link_with: [proto_lib, common_lib])
 # All that decides, without sockets, loops and clocks. Whoever links netd.c or the peers brings what env/env.h lists.
 netd_core_lib = static_library('netd_core',

@@ -184,6 +184,18 @@ enum rivalry {
     RIVAL_EQUAL, /* both have grown, and both go on */
 };
 
+/* What keeps a replica from its full part in an election. Each is worse than the one before. */
+enum handicap {
+    HANDICAP_NONE,
+    HANDICAP_CORRUPT_END, /* it can't lead until any other replica has repaired it */
+    HANDICAP_NEW_DISK,    /* its vote belongs to a former disk, and only a leader changes that */
+    HANDICAP_LOST_END,    /* it can't vote until a leader has repaired it */
+    HANDICAP_KINDS
+};
+/* `sierradb status` repeats those of the cluster's problems that have these words. */
+#define PROBLEM_NO_ELECTION "can't elect a leader by itself"
+#define PROBLEM_NO_REPAIR   "no other replica is intact and in sync"
+
 /* Appends one message to out. One function for each message: msg_pack_append_req(out, &req). */
 #define MESSAGE(name, tag, from, to)                                                               \
     void msg_pack_##name(struct buf *out, const struct msg_##name *m);

@@ -390,11 +390,14 @@ bool bucket_idle(const struct bucket *bucket)
 void bucket_get_replica_state(const struct bucket *bucket, struct replica_state *ret_state)
 {
     raft_get_state(bucket->raft, ret_state);
+    if (bucket->repairer != NULL && repairer_needs_leader(bucket->repairer))
+        ret_state->handicap = HANDICAP_LOST_END;
     ret_state->stall = bucket->stalls.stall;
     ret_state->stale = query_is_stale(&bucket->events);
     /* Damage that another replica can't make good stays. */
     bool damaged = raft_is_alone(bucket->raft) && bucket->scrub.counts.damaged > 0;
     damaged |= raft_is_alone(bucket->raft) && deletions_lack_some(&bucket->deletions);
+    damaged |= bucket->repairer != NULL && repairer_is_stuck(bucket->repairer);
     ret_state->holed = bucket->segments.holed || bucket->segments.lacks_data || damaged;
     /* The file that a repair builds may have erased content of other replicas. */
     ret_state->erased_idx = repair_waits(bucket) ? 0 : bucket->deletions.done.idx;

@@ -101,6 +101,8 @@ static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t
         out.full = local->last.full;
         out.bytes = local->last.bytes;
         out.rivalry = local->last.rivalry;
+        out.handicap = local->last.handicap;
+        out.voters = local->last.voters;
     }
     return out;
 }

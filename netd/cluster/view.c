@@ -6,9 +6,11 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "netd/cluster/outlook.h"
 
 /* So many problems are told one by one. */
 #define PROBLEMS_MAX 50u
+#define PROBLEM_LEN  800u
 /* Others' figures are a second or two old: a busy bucket commits less than that in the time. */
 #define LAG_MAX  100000u
 #define NAME_LEN 300u /* a host's name, its port, parentheses */
@@ -28,13 +30,9 @@ static void find_faults(struct cluster_view *view, const struct rec_report_node 
                         const char *name);
 static void find_differences(struct cluster_view *view, enum view_reason reason);
 static void find_bucket_problems(struct cluster_view *view, uint32_t index);
-static bool is_empty(const struct rec_report_replica *r);
-static void explain_faults(const struct cluster_view *view, const struct view_bucket *bucket,
-                           bool first, struct buf *to);
-static const char *advice(const struct cluster_view *view, const struct view_bucket *bucket,
-                          uint32_t lacking);
 static void find_replica_problems(struct cluster_view *view, const struct rec_report_replica *r,
                                   bool lacks_voters);
+static void add_awaited_repair(struct cluster_view *view, const struct rec_report_replica *r);
 static void add_problem(struct cluster_view *view, enum view_state state, enum view_reason reason,
                         const char *format, ...) __attribute__((format(printf, 4, 5)));
 static void pack_problem(struct cluster_view *view, const char *text);
@@ -141,6 +139,8 @@ void view_hear(struct cluster_view *view, uint64_t node, const struct rec_gossip
     r->full = heard->full;
     r->bytes = heard->bytes;
     r->rivalry = heard->rivalry;
+    r->handicap = heard->handicap < HANDICAP_KINDS ? heard->handicap : HANDICAP_NONE;
+    r->voters = min_u64(heard->voters, REPLICAS_MAX);
     r->stall = heard->stall < STALL_KINDS ? heard->stall : STALL_NONE;
     r->merge_lag = heard->merge_lag < MERGE_LAG_KINDS ? heard->merge_lag : MERGE_LAG_NONE;
     r->age_delay_s = heard->age_delay_s;
@@ -421,101 +421,14 @@ static void find_differences(struct cluster_view *view, enum view_reason reason)
 static void find_bucket_problems(struct cluster_view *view, uint32_t index)
 {
     const struct view_bucket *bucket = &view->buckets[index];
-    const struct rec_report_replica *replicas = &view->replicas[bucket->first];
-    bool begun = false, empty = false;
-    for (uint32_t i = 0; i < bucket->count; i++) {
-        begun |= replicas[i].last_idx >= LOG_BEGUN_IDX;
-        empty |= is_empty(&replicas[i]);
-    }
-    /* As far as is known here there never was a leader. */
-    bool first = empty && !begun && view->roster == NULL;
-    uint32_t can_vote = 0, voters = 0;
-    for (uint32_t i = 0; i < bucket->count; i++) {
-        const struct rec_report_replica *r = &replicas[i];
-        voters += r->voteless == 0;
-        can_vote += r->voteless == 0 && r->alive && (first || !is_empty(r));
-    }
-    uint32_t needed = first ? voters : voters / 2 + 1;
-    /* What is heard of voters that change may be of different times. */
-    if (view->roster != NULL && bucket->leader != VIEW_NONE && voters != bucket->wanted)
-        needed = 0;
     struct buf why = {0};
-    if (can_vote < needed || bucket->leader == VIEW_NONE)
-        explain_faults(view, bucket, first, &why);
-    if (can_vote < needed)
-        buf_printf(&why, "%s", advice(view, bucket, needed - can_vote));
-    if (can_vote < needed && !first)
-        add_problem(view, VIEW_UNAVAILABLE, REASON_NO_LEADER,
-                    "bucket %u takes no appends: %u of its %u replicas can vote, %u are needed%.*s",
-                    index, can_vote, bucket->count, needed, (int)why.len, (char *)why.ptr);
-    else if (can_vote < needed)
-        add_problem(view, VIEW_UNAVAILABLE, REASON_NO_LEADER,
-                    "bucket %u takes no appends yet: its first leader needs all %u replicas%.*s",
-                    index, needed, (int)why.len, (char *)why.ptr);
-    else if (bucket->leader == VIEW_NONE && bucket->count == 1 && replicas->damaged)
-        add_problem(view, VIEW_UNAVAILABLE, REASON_NO_LEADER,
-                    "bucket %u takes no appends: the end of its log is lost; restore a backup",
-                    index);
-    else if (bucket->leader == VIEW_NONE)
-        add_problem(view, VIEW_UNAVAILABLE, REASON_NO_LEADER,
-                    "bucket %u takes no appends: its replicas are electing a leader%.*s", index,
-                    (int)why.len, (char *)why.ptr);
+    if (outlook_explain_election(view, bucket, &why))
+        add_problem(view, VIEW_UNAVAILABLE, REASON_NO_LEADER, "bucket %u takes no appends%.*s",
+                    index, (int)why.len, (char *)why.ptr);
     buf_release(&why);
+    const bool lacks_voters = outlook_count_voters(view, bucket) < view->voters_min;
     for (uint32_t i = bucket->first; i < bucket->first + bucket->count; i++)
-        find_replica_problems(view, &view->replicas[i], voters < view->voters_min);
-}
-
-/* It has told of its log, and there is nothing in it. */
-static bool is_empty(const struct rec_report_replica *r)
-{
-    return r->last_idx != 0 && r->last_idx < LOG_BEGUN_IDX;
-}
-
-/* " (node 1: away, node 2: empty log)" */
-static void explain_faults(const struct cluster_view *view, const struct view_bucket *bucket,
-                           bool first, struct buf *to)
-{
-    const char *gap = " (";
-    for (uint32_t i = bucket->first; i < bucket->first + bucket->count; i++) {
-        const struct rec_report_replica *r = &view->replicas[i];
-        const struct rec_report_node *node = &view->nodes[r->node];
-        const char *fault = NULL;
-        if (!node->alive)
-            fault = node->refusal.len > 0 ? "refused" : "unreachable";
-        else if (r->rivalry == RIVAL_ANEW)
-            fault = "bootstrapped it again";
-        else if (r->voteless != 0)
-            fault = "no vote";
-        else if (!r->alive)
-            fault = r->known ? view_process_name(r->state) : "not seen yet";
-        else if (!first && is_empty(r))
-            fault = "lost its log";
-        else if (r->damaged)
-            fault = "corrupt log";
-        if (fault == NULL)
-            continue;
-        buf_printf(to, "%snode %lu: %s", gap, r->node, fault);
-        gap = ", ";
-    }
-    if (to->len > 0)
-        buf_printf(to, ")");
-}
-
-/* What gives the bucket the votes that it lacks; a process that is starting needs no help. */
-static const char *advice(const struct cluster_view *view, const struct view_bucket *bucket,
-                          uint32_t lacking)
-{
-    uint32_t away = 0, starting = 0;
-    for (uint32_t i = bucket->first; i < bucket->first + bucket->count; i++) {
-        const struct rec_report_replica *r = &view->replicas[i];
-        bool here = view->nodes[r->node].alive;
-        away += !here;
-        starting += here && !r->alive;
-    }
-    if (away + starting < lacking)
-        return "; put back the data of a node that lost it, or run `sierradb backup` on each node "
-               "that has data and `sierradb restore` the backups";
-    return away > 0 ? "; start the unreachable nodes" : "";
+        find_replica_problems(view, &view->replicas[i], lacks_voters);
 }
 
 /* Of a node that is away nothing more is said. */
@@ -547,13 +460,21 @@ static void find_replica_problems(struct cluster_view *view, const struct rec_re
         add_problem(view, VIEW_DEGRADED, REASON_LOG_DAMAGED,
                     "bucket %lu: a part of its log is lost, reads of it fail", r->bucket);
     else if (r->damaged)
-        add_problem(view, VIEW_DEGRADED, REASON_LOG_DAMAGED,
-                    "bucket %lu: the log on node %lu is corrupt and awaits repair", r->bucket,
-                    r->node);
+        add_awaited_repair(view, r);
     else if (!r->ready || r->lag > LAG_MAX)
         add_problem(view, VIEW_DEGRADED, REASON_REPLICA_BEHIND,
                     "bucket %lu: the replica on node %lu isn't in sync (%lu entries behind)",
                     r->bucket, r->node, r->lag);
+}
+
+static void add_awaited_repair(struct cluster_view *view, const struct rec_report_replica *r)
+{
+    struct buf text = {0};
+    buf_printf(&text, "bucket %lu: the log on node %lu is corrupt and awaits repair", r->bucket,
+               r->node);
+    outlook_explain_repair(view, r, &text);
+    add_problem(view, VIEW_DEGRADED, REASON_LOG_DAMAGED, "%.*s", (int)text.len, (char *)text.ptr);
+    buf_release(&text);
 }
 
 static void add_problem(struct cluster_view *view, enum view_state state, enum view_reason reason,
@@ -564,7 +485,7 @@ static void add_problem(struct cluster_view *view, enum view_state state, enum v
         view->state = state;
     if (view->problem_count++ >= PROBLEMS_MAX)
         return;
-    char text[400];
+    char text[PROBLEM_LEN];
     va_list args;
     va_start(args, format);
     vsnprintf(text, sizeof text, format, args);

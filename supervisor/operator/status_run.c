@@ -11,6 +11,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "common/cli/terminal.h"
@@ -65,6 +66,8 @@ static void print_reason(const struct wait *wait, const char *prefix);
 static bool ask(struct target *target, bool of_cluster, struct msg *ret_answer,
                 struct span *ret_refusal);
 static json_t *describe(struct target *target, const struct msg *answer, bool as_json);
+static bool may_be_stuck(const json_t *status);
+static void add_ways_out(struct target *target, json_t *status);
 static void add_processes(struct target *target, json_t *cluster);
 static void add_all_parked(struct resp_client *client, json_t *cluster);
 static void print(const json_t *status, bool of_cluster, bool as_json);
@@ -245,7 +248,43 @@ static json_t *describe(struct target *target, const struct msg *answer, bool as
     if (target->control != NULL)
         aside_add(status);
     parked_notes_set_own(status, &answer->u.status_reply);
+    if (may_be_stuck(status))
+        add_ways_out(target, status);
     return status;
+}
+
+/* Tells whether a replica here knows no leader or isn't ready, and netd can be asked why. */
+static bool may_be_stuck(const json_t *status)
+{
+    const json_t *processes = json_object_get(status, "processes");
+    bool is_troubled = false;
+    for (size_t i = 0; i < json_array_size(processes); i++) {
+        const json_t *process = json_array_get(processes, i);
+        const bool is_ready = json_is_true(json_object_get(process, "ready"));
+        if (!is_ready && strcmp(json_string_value(json_object_get(process, "kind")), "netd") == 0)
+            return false;
+        if (json_object_get(process, "role") != NULL)
+            is_troubled |= !is_ready || !json_is_integer(json_object_get(process, "leader"));
+    }
+    return is_troubled;
+}
+
+/* Only the view of the whole cluster shows that a bucket waits for the operator. */
+static void add_ways_out(struct target *target, json_t *status)
+{
+    struct msg answer;
+    struct span refusal;
+    if (!ask(target, true, &answer, &refusal))
+        return;
+    json_t *cluster = cluster_json(&answer.u.cluster_reply);
+    const json_t *problems = json_object_get(cluster, "problems");
+    for (size_t i = 0; i < json_array_size(problems); i++) {
+        json_t *problem = json_array_get(problems, i);
+        const char *text = json_string_value(problem);
+        if (strstr(text, PROBLEM_NO_ELECTION) != NULL || strstr(text, PROBLEM_NO_REPAIR) != NULL)
+            json_array_append(json_object_get(status, "problems"), problem);
+    }
+    json_decref(cluster);
 }
 
 /* Adds what the notes on this node's buckets need, since the nodes don't gossip about groups. */

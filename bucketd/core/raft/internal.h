@@ -400,6 +400,8 @@ uint32_t members_quorum(const struct raft *raft);
 bool members_is_voter(const struct raft *raft, uint32_t node, uint64_t disk_id);
 bool members_self_is_voter(const struct raft *raft);
 /* ... and there is no other one. */
+/* Never HANDICAP_LOST_END, which only the repairer can tell from a corrupt end. */
+enum handicap members_handicap(const struct raft *raft);
 bool members_is_sole(const struct raft *raft);
 /* The node's place in the configuration in force, on whatever disk; NULL: it has none. */
 const struct wal_voter *members_find(const struct raft *raft, uint32_t node);

@@ -31,6 +31,13 @@ bool members_is_sole(const struct raft *raft)
     return wal_voters(raft->log)->count == 1 && members_self_is_voter(raft);
 }
 
+enum handicap members_handicap(const struct raft *raft)
+{
+    if (members_find(raft, raft->config.wal.node) != NULL && !members_self_is_voter(raft))
+        return HANDICAP_NEW_DISK;
+    return raft->damaged ? HANDICAP_CORRUPT_END : HANDICAP_NONE;
+}
+
 /* The first leader writes the disks into the configuration. Before that, a new replica looks like
  * one that has lost its disk. It may vote only if all replicas are new, or if the candidate's log
  * names this disk. Who has heard of a list of nodes knows that the bucket isn't new. */

@@ -30,6 +30,8 @@ struct replica_state {
     bool leaving; /* it isn't wanted, and has asked to be let go */
     uint32_t rivalry; /* enum rivalry in proto/messages.h */
     uint32_t stall;   /* enum stall, too */
+    uint32_t handicap; /* enum handicap, too */
+    uint32_t voters;   /* of the configuration in force */
     uint64_t disk_id;
     uint64_t erased_idx, erasing_ms, divided_idx, age_delay_s; /* as in the message replica_state */
     uint64_t bytes; /* written to its log, without the space that is prepared ahead */

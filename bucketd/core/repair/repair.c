@@ -38,6 +38,8 @@ struct repairer {
     bool newest;       /* the newest segment is damaged */
     bool newest_waits; /* its repair waits for that of the segment before it */
     bool newest_lost;  /* it is missing, or its beginning or its end is: votes may be lost */
+    bool needs_leader; /* nothing tells its last entry */
+    bool is_stuck;     /* no replica has supplied what a sealed segment lacks */
     uint64_t opened_ns;
     bool stopping, running;
     uint64_t whole_segment, whole_ns;
@@ -116,6 +118,7 @@ void repairer_open(struct repairer *repairer, const struct wal_recovery *recover
     repairer->opened_ns = repairer->env->ops->now_ns(repairer->env);
     repairer->newest = recovery->damaged;
     repairer->newest_lost = recovery->lost_end || recovery->is_cut_short;
+    repairer->needs_leader = recovery->damaged && recovery->hole_last == UINT64_MAX;
 }
 
 static void remove_leftover(struct repairer *repairer)
@@ -133,6 +136,16 @@ void repairer_note(struct repairer *repairer, uint64_t segment)
 void repairer_stop(struct repairer *repairer)
 {
     repairer->stopping = true;
+}
+
+bool repairer_needs_leader(const struct repairer *repairer)
+{
+    return repairer->needs_leader;
+}
+
+bool repairer_is_stuck(const struct repairer *repairer)
+{
+    return repairer->is_stuck;
 }
 
 uint64_t repairer_waiting(const struct repairer *repairer)
@@ -271,6 +284,7 @@ static void on_scanned(struct repairer *repairer)
 static void settled(struct repairer *repairer, uint64_t segment)
 {
     repair_notes_remove(&repairer->noted, segment);
+    repairer->is_stuck = false;
     if (!repairer->newest_waits || segment + 1 != wal_durable(repairer->wal).segment)
         return;
     repairer->phase = PHASE_ENDED;
@@ -462,6 +476,7 @@ static void refused(struct repairer *repairer, bool mismatch)
     }
     repairer->refusals = 0;
     repairer->not_before_ns = repairer->env->ops->now_ns(repairer->env) + repairer->config.pause_ns;
+    repairer->is_stuck |= !repairer->build.salvage.newest;
     log_warn(repairer->env->log, "repair.waits", "segment=%" PRIu64 " idx=%" PRIu64,
              repairer->build.salvage.segment, repairer->asked_from);
 }

@@ -65,5 +65,9 @@ void repairer_on_chunk(struct repairer *repairer, uint32_t node, const struct ms
 uint64_t repairer_turn(struct repairer *repairer, uint64_t now);
 /* No more steps; what runs comes to its end. */
 void repairer_stop(struct repairer *repairer);
+/* Nothing tells where the log ended, so the replica doesn't vote, and only a leader repairs it. */
+bool repairer_needs_leader(const struct repairer *repairer);
+/* A sealed segment is still corrupt, although every other replica was asked for its entries. */
+bool repairer_is_stuck(const struct repairer *repairer);
 /* Segments that are, or may be, damaged. */
 uint64_t repairer_waiting(const struct repairer *repairer);

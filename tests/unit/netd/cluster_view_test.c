@@ -287,9 +287,68 @@ START_TEST(a_quorum_of_lost_logs_is_explained)
     hear(0, 1, VIEW_FOLLOWER, 1, 0, 1);
     ck_assert_str_eq(finish(),
                      "bucket 0 takes no appends: 1 of its 3 replicas can vote, 2 are needed "
-                     "(node 1: lost its log, node 0: lost its log); put back the data of a node "
-                     "that lost it, or run `sierradb backup` on each node that has data and "
-                     "`sierradb restore` the backups\n");
+                     "(node 1: lost its log, node 0: lost its log); it can't elect a leader by "
+                     "itself: put back the data of a node that lost it, or rescue the store: stop "
+                     "all nodes, run `sierradb backup --offline` on each that has data, and "
+                     "`sierradb restore` all these backups together (\"Disasters\" in the "
+                     "manual)\n");
+}
+END_TEST
+
+/* A letter is a replica of a bucket without a leader. I: intact; B: intact, but behind; C: corrupt
+ * end; L: lost end; N: repaired under a new disk id; E: emptied; P: a learner that hasn't heard of
+ * its promotion; S: starting; U: unreachable. */
+static const struct {
+    const char *replicas, *expected;
+    bool needs_rescue;
+} outlooks[] = {
+    {"IIL", "its replicas are electing a leader", false},
+    {"IPP", "its replicas are electing a leader", false},
+    {"ICC", "its replicas are electing a leader", false},
+    {"ILS", "1 of its 3 replicas can vote, 2 are needed", false},
+    {"ILU", "by itself: start the unreachable nodes\n", false},
+    {"BCU", "unreachable); start the unreachable nodes\n", false},
+    {"ILL", "1 of its 3 replicas can vote, 2 are needed", true},
+    {"ILE", "1 of its 3 replicas can vote, 2 are needed", true},
+    {"IEE", "1 of its 3 replicas can vote, 2 are needed", true},
+    {"INN", "1 of its 3 replicas can vote, 2 are needed", true},
+    {"LLU", "0 of its 3 replicas can vote, 2 are needed", true},
+    {"LLL", "0 of its 3 replicas can vote, 2 are needed", true},
+    {"CCC", "until a corrupt replica is repaired", true},
+    {"BCL", "until a corrupt replica is repaired", true},
+};
+
+START_TEST(a_rescue_is_advised_only_if_no_election_can_succeed)
+{
+    for (uint32_t node = 0; node < NODES; node++) {
+        const char kind = outlooks[_i].replicas[node];
+        hear(1, node, VIEW_FOLLOWER, 5, 1, 70);
+        hear(0, node, VIEW_FOLLOWER, 5, 0, kind == 'E' ? 0 : strchr("BLP", kind) ? 60 : 70);
+        struct rec_report_replica *r = view_replica(&view, 0, node);
+        r->voters = kind == 'P' ? 1 : NODES;
+        r->voteless = strchr("ENP", kind) != NULL;
+        r->damaged = strchr("CL", kind) != NULL;
+        r->handicap = kind == 'C'   ? HANDICAP_CORRUPT_END
+                      : kind == 'L' ? HANDICAP_LOST_END
+                      : kind == 'N' ? HANDICAP_NEW_DISK
+                                    : HANDICAP_NONE;
+        r->state = kind == 'S' ? BUCKET_STARTING : BUCKET_UP;
+        view.nodes[node].alive = kind != 'U';
+    }
+    ck_assert_msg(strstr(finish(), outlooks[_i].expected) != NULL, "%s", text);
+    ck_assert_msg((strstr(text, "rescue") != NULL) == outlooks[_i].needs_rescue, "%s", text);
+}
+END_TEST
+
+START_TEST(a_leader_repairs_lost_ends_without_advice)
+{
+    hear_all();
+    for (uint32_t node = 0; node < NODES; node += 2) {
+        view_replica(&view, 0, node)->damaged = true;
+        view_replica(&view, 0, node)->handicap = HANDICAP_LOST_END;
+    }
+    ck_assert_str_eq(finish(), "bucket 0: the log on node 2 is corrupt and awaits repair\n"
+                               "bucket 0: the log on node 0 is corrupt and awaits repair\n");
 }
 END_TEST
 
@@ -350,6 +409,9 @@ int main(void)
     tcase_add_test(tcase, a_missing_quorum_is_explained);
     tcase_add_test(tcase, a_first_leader_needs_all);
     tcase_add_test(tcase, a_quorum_of_lost_logs_is_explained);
+    tcase_add_loop_test(tcase, a_rescue_is_advised_only_if_no_election_can_succeed, 0,
+                        sizeof outlooks / sizeof *outlooks);
+    tcase_add_test(tcase, a_leader_repairs_lost_ends_without_advice);
     tcase_add_test(tcase, a_node_alone_that_lost_data);
     tcase_add_test(tcase, words_about_what_is_not_there_are_passed_over);
     tcase_add_test(tcase, many_problems_are_counted);
