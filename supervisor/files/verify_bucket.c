@@ -178,8 +178,12 @@ static enum err walk_segments(struct walk *walk, const struct buf *numbers)
     enum err err = ERR_OK;
     while (count > 0 && data_size(walk, list[count - 1], NULL) == ERR_NOTFOUND)
         count--;
-    if (walk->out->running)
-        end = 0; /* it moves */
+    /* A running node may have begun segments since the listing, but names none without its file.
+     * Only a replica begins a lost log anew. */
+    if (walk->out->running &&
+        (recorded == ERR_OK ? data_size(walk, newest.segment, NULL) != ERR_NOTFOUND
+                            : walk->out->replica_count > 1 || walk->out->listed))
+        end = 0;
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
         uint64_t number = list[i];
         if (data_size(walk, number, NULL) == ERR_NOTFOUND)

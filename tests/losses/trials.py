@@ -110,6 +110,8 @@ class Trial:
             self.node.config = usual
         with Oracle(self.node, self.facts, self.patience_s, lambda: problems_of(self.node)) as oracle:
             oracle.judge()
+        if any("lost the end" in problem for problem in problems_of(self.node)):
+            expect(not self.node.verify()[0], "not named: verify finds nothing beside the node that has lost its end")
         self.node.stop()
         return oracle.refusals[0] if oracle.refusals else None
 
