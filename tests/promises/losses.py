@@ -62,9 +62,9 @@ def forget(world: World) -> None:
 def harm_derived(world: World, node: Node, kinds: Sequence[str], harm: str, every: int) -> None:
     """Kills the node, harms one in `every` of its derived files, and starts it again. The log stays intact."""
     store, attic = world.store, attic_of(world, node)
-    if harm == "stale" and store.most_buckets != store.config["bucket.count"]:
+    if (harm == "stale" or world.harmed) and store.most_buckets != store.config["bucket.count"]:
         # After a split, a bucket can't tell its parent's `newest` from its own, and takes a higher number there for a
-        # lost segment.
+        # lost segment. Without `newest`, it does the same for its parent's index files.
         kinds = [kind for kind in kinds if kind != "newest"]
     store.stop([node], kills=True)
     for name in list(derived(attic if harm == "stale" else Path(node.dir), kinds))[::every]:
