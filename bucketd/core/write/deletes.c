@@ -46,8 +46,9 @@ struct taking {
 static bool ask_is_valid(const struct msg_append_req *req, const struct rec_deletion_ask *ask);
 static void answer_without_event(struct events *events, uint32_t link, uint64_t req_id,
                                  bool refusal);
-static enum err resolve(struct writer *writer, uint32_t partition,
+static enum err resolve(struct events *events, struct decision *decision, uint32_t partition,
                         const struct rec_deletion_ask *ask, struct deletion *ret_deletion);
+static bool have_erased(struct span earlier, struct span named, uint64_t version, bool is_trimmed);
 static bool acknowledge(struct writer *writer, uint32_t partition, const struct deletion *deletion);
 static bool take_by_version(struct taking *taking, const struct chain *chain);
 static bool take_by_reading(struct taking *taking, const struct chain *chain);
@@ -105,7 +106,7 @@ bool deletes_check(struct writer *writer, uint32_t link, const struct msg_append
     scratch->extensions.len = scratch->deletes.len = 0;
     enum err err = rec_next_deletion_ask(&list, &ask);
     if (err == ERR_OK)
-        err = resolve(writer, partition, &ask, &deletion);
+        err = resolve(events, decision, partition, &ask, &deletion);
     if (append_must_wait(events, err))
         return false;
     if (err != ERR_OK) {
@@ -174,11 +175,10 @@ static void answer_without_event(struct events *events, uint32_t link, uint64_t 
     answers_end(&events->answers);
 }
 
-/* Step 1. */
-static enum err resolve(struct writer *writer, uint32_t partition,
+/* Step 1. `decision` is as for erase_ids_select. */
+static enum err resolve(struct events *events, struct decision *decision, uint32_t partition,
                         const struct rec_deletion_ask *ask, struct deletion *ret_deletion)
 {
-    struct events *events = writer->events;
     struct stream_ends ends;
     enum err err = versions_ends(events, partition, &ask->partition_key, ask->stream, &ends);
     if (err != ERR_OK)
@@ -195,7 +195,47 @@ static enum err resolve(struct writer *writer, uint32_t partition,
                                       .count = first - ends.first};
     if (err != ERR_OK || (ask->kind != DELETION_EVENTS && ask->kind != DELETION_STREAM))
         return err;
-    return erase_ids_select(writer, partition, ask, ret_deletion);
+    return erase_ids_select(events, decision, partition, ask, ret_deletion);
+}
+
+/* --- repeats of EERASE --- */
+
+/* The same versions can mean more than before: a schedule's copy may have been imported since, or
+ * an older leader may have missed it. */
+enum err deletes_check_repeat(struct events *events, const struct msg_append_req *req,
+                              struct span earlier)
+{
+    struct span list = req->deletes;
+    struct rec_deletion_ask ask;
+    struct deletion now;
+    enum err err = rec_next_deletion_ask(&list, &ask);
+    if (err == ERR_OK)
+        err = resolve(events, NULL, (uint32_t)req->partition, &ask, &now);
+    if (err != ERR_OK)
+        return err == ERR_AGAIN ? ERR_AGAIN : ERR_READ;
+    if (now.erased_below > 0 && !have_erased(earlier, ask.versions, now.erased_below - 1, true))
+        return ERR_NOTFOUND;
+    for (size_t i = 0; i < deletion_version_count(now.versions); i++) {
+        const uint64_t version = deletion_version(now.versions, i);
+        if (!have_erased(earlier, ask.versions, version, version < now.first_before))
+            return ERR_NOTFOUND;
+    }
+    return ERR_OK;
+}
+
+/* Returns true if one of the earlier deletions has erased the version. A deletion leaves out a
+ * named version that is erased already and not trimmed. A later trim doesn't undo that erasure. */
+static bool have_erased(struct span earlier, struct span named, uint64_t version, bool is_trimmed)
+{
+    for (struct deletion deletion; deletion_next(&earlier, &deletion);) {
+        const struct deletion listed = {.first = deletion.erased_below,
+                                        .versions = deletion.versions};
+        if (deletion_takes(&listed, version) ||
+            (is_trimmed && version >= deletion.first_before &&
+             deletion_takes(&(struct deletion){.versions = named}, version)))
+            return true;
+    }
+    return false;
 }
 
 /* --- consumer groups --- */

@@ -165,22 +165,35 @@ static enum err find_event(struct events *events, const struct msg_append_req *r
     return reader_find(&events->scans, reader, &other, 0, req->count - i, ret_stored);
 }
 
-/* Looks up the record of an EERASE, whose id is derived from what it erases. In a store that was
- * copied from another, that id may belong to the placeholder of the source's record, which has
- * erased nothing here. The record then takes the next id of a fixed series, where a retry finds it.
- * Each copy of a copy uses up one more. */
+/* Looks up the record of an EERASE. Its possible ids form a fixed series, whose first is derived
+ * from the command's arguments. A repeat is a duplicate of the last record in the series, unless it
+ * would erase more than all of them have. With ERR_NOTFOUND, the event has the first free id.
+ *
+ * In a store that was copied from another, an id may belong to the placeholder of the source's
+ * record, which has erased nothing here. */
 static enum err find_erasure(struct events *events, const struct msg_append_req *req,
                              struct event_view *ret_stored)
 {
     struct append_scratch *scratch = &events->append;
     struct uuid *id = &scratch->events[0].event_id;
-    for (;;) {
-        const enum err err = reader_find(&events->scans, &scratch->reader, id, 0, 1, ret_stored);
-        if (err != ERR_OK || (ret_stored->more & MORE_DELETES) != 0)
-            return err;
+    struct uuid last = {{0}};
+    struct buf earlier = {0};
+    enum err err;
+    while ((err = reader_find(&events->scans, &scratch->reader, id, 0, 1, ret_stored)) == ERR_OK) {
+        if ((ret_stored->more & MORE_DELETES) != 0) {
+            last = *id;
+            buf_append_span(&earlier, ret_stored->deletes);
+        }
         *id = uuid_of_token(&req->partition_key, span_str(DELETIONS_STREAM), span_str(""),
                             span_of(id->bytes, sizeof id->bytes), UINT32_MAX);
     }
+    if (err == ERR_NOTFOUND && earlier.len > 0)
+        err = deletes_check_repeat(events, req, buf_span(&earlier));
+    buf_release(&earlier);
+    if (err != ERR_OK)
+        return err;
+    *id = last;
+    return reader_find(&events->scans, &scratch->reader, id, 0, 1, ret_stored);
 }
 
 /* Handles a request none of whose ids is stored. Event ids are derived from the request id, so an

@@ -51,7 +51,8 @@ struct selection {
     struct events *events;
     const struct rec_deletion_ask *ask;
     struct deletion *deletion;
-    struct decision *decision; /* The decision's group is the one that acknowledges, or NULL. */
+    struct decision *decision; /* NULL while a repeat is checked */
+    const struct group *group; /* the group that acknowledges, or NULL */
     struct ack_floor floor;
     uint32_t reads;
     struct buf kept; /* the content of the named event that is being looked at */
@@ -129,27 +130,22 @@ static void list(const struct selection *selection, uint64_t version)
         store_u64(buf_extend(&selection->events->append.versions, sizeof version), version);
 }
 
-enum err erase_ids_select(struct writer *writer, uint32_t partition,
+enum err erase_ids_select(struct events *events, struct decision *decision, uint32_t partition,
                           const struct rec_deletion_ask *ask, struct deletion *deletion)
 {
-    struct events *events = writer->events;
     struct append_scratch *scratch = &events->append;
     const bool is_leading = (ask->flags & DELETION_LEADING) != 0;
     if (is_leading)
         select_below(scratch, ask->number, deletion);
     struct selection selection = {
-        events,
-        ask,
-        deletion,
-        &writer->consumers->decision,
-        {.partition = partition, .key = &ask->partition_key, .stream = ask->stream},
-        0,
-        {0}};
+        events,   ask,  deletion,
+        decision, NULL, {.partition = partition, .key = &ask->partition_key, .stream = ask->stream},
+        0,        {0}};
     if ((ask->flags & (DELETION_ACKED | DELETION_ACKNOWLEDGES)) != 0 &&
         ack_floor_begin(events, &selection.floor) != ERR_OK)
         return ERR_READ;
-    selection.decision->group =
-        (ask->flags & DELETION_ACKNOWLEDGES) != 0 ? find_group(&selection) : NULL;
+    if (decision != NULL && (ask->flags & DELETION_ACKNOWLEDGES) != 0)
+        decision->group = selection.group = find_group(&selection);
     const enum err err = is_leading || ask->kind == DELETION_STREAM ? select_last_copy(&selection)
                                                                     : select_versions(&selection);
     buf_release(&selection.kept);
@@ -235,7 +231,7 @@ static enum err select_version(struct selection *selection, uint64_t version,
 {
     struct events *events = selection->events;
     const struct deletion *deletion = selection->deletion;
-    const struct group *group = selection->decision->group;
+    const struct group *group = selection->group;
     bool stays = false;
     enum err err = ERR_OK;
     if ((selection->ask->flags & DELETION_ACKNOWLEDGES) != 0) {
@@ -339,8 +335,11 @@ static enum err look(struct selection *selection, uint64_t version, struct sight
                                           span_equal(event.name, span_str(SCHEDULED_NAME))};
     if ((event.more & MORE_EMPTIED) != 0 ||
         (version >= selection->deletion->first_before &&
-         deletions_will_take(events->deletions, of->partition, of->stream, version)))
+         deletions_will_take(events->deletions, of->partition, of->stream, version))) {
+        /* The first try has compared the content, so its repeat doesn't guess by the header. */
+        ret_sight->may_be_copy &= selection->decision != NULL;
         return ERR_OK;
+    }
     struct schedule schedule = {.due_ms = event.timestamp_ms, .name = event.name};
     ret_sight->state =
         extensions_schedule(event.extensions, &schedule) ? STATE_SCHEDULE : STATE_EVENT;

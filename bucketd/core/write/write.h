@@ -221,6 +221,11 @@ const char *deletes_problem(const struct msg_append_req *req, const struct rec_n
 /* Resolves a request with APPEND_DELETES, and completes its event. Returns false if the request has
  * had its reply, or waits for the disk. */
 bool deletes_check(struct writer *writer, uint32_t link, const struct msg_append_req *req);
+/* Compares an EERASE with the deletions that the same command has recorded `earlier`. ERR_OK: they
+ * cover all that it would erase now. ERR_NOTFOUND: they don't. ERR_AGAIN and ERR_READ: a read must
+ * wait, or has failed. */
+enum err deletes_check_repeat(struct events *events, const struct msg_append_req *req,
+                              struct span earlier) MUST_CHECK;
 /* Stores a deletion that `only_acknowledges`, and replies. ERR_AGAIN: it must wait for the log. */
 enum err deletes_acknowledge(struct writer *writer, uint32_t link,
                              const struct msg_append_req *req) MUST_CHECK;
@@ -235,8 +240,9 @@ void deletes_load(struct events *events);
 
 /* --- erase_ids.c --- */
 /* Completes a deletion of the kind DELETION_EVENTS or DELETION_STREAM. It puts each version's
- * outcome into the scratch, and the acknowledgements into the consumers' decision. */
-enum err erase_ids_select(struct writer *writer, uint32_t partition,
+ * outcome into the scratch, and the acknowledgements into the consumers' decision. That is NULL if
+ * the result only serves to check a repeat. */
+enum err erase_ids_select(struct events *events, struct decision *decision, uint32_t partition,
                           const struct rec_deletion_ask *ask, struct deletion *deletion) MUST_CHECK;
 
 /* --- aging.c --- */

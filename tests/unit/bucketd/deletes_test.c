@@ -399,6 +399,42 @@ START_TEST(acked_keeps_a_schedule_that_is_not_loaded_yet)
 }
 END_TEST
 
+/* EERASE has the same id whenever it is sent. */
+static struct msg_append_reply erase_again(struct bucket_run *run, const char *ids)
+{
+    const struct rec_deletion_ask wanted = {DELETION_STREAM, .number = 1,
+                                            .flags = DELETION_BOUNDED};
+    const uint32_t appended = run->appended;
+    run->appended = UINT16_MAX;
+    const struct msg reply = ask_to_delete(run, wanted, ids);
+    run->appended = appended;
+    ck_assert_int_eq(reply.tag, TAG_append_reply);
+    return reply.u.append_reply;
+}
+
+/* The first erasure can't read the schedule, so it takes only one of the pair. The disk is cold. */
+START_TEST(a_repeat_is_new_only_if_it_erases_more)
+{
+    const char *ids = _i == 0 ? "1" : NULL;
+    struct bucket_run *run = open_example(&(struct example){.events = "sce"});
+    run->config.erase_within_ns = HOUR_NS;
+    make_cold(run);
+    flip_payload(run, 0, 0);
+    const struct msg_append_reply first = erase_again(run, ids);
+    ck_assert_uint_eq(first.deleted, 1);
+    flip_payload(run, 0, 0);
+
+    make_cold(run);
+    const struct msg_append_reply second = erase_again(run, ids);
+    ck_assert(!second.duplicate && second.deleted == 0 && second.entry > first.entry);
+    check_stream(run, STREAM, ids != NULL ? 0 : 2, ids != NULL ? "xxe" : "e");
+    make_cold(run);
+    const struct msg_append_reply third = erase_again(run, ids);
+    ck_assert(third.duplicate && third.deleted == 0 && third.entry == second.entry);
+    bucket_run_free(run);
+}
+END_TEST
+
 START_TEST(a_bound_beyond_the_stream_is_named_in_the_refusal)
 {
     struct bucket_run *run = open_example(&(struct example){.events = "ee"});
@@ -563,5 +599,6 @@ int main(void)
     tcase_add_test(tcase, acked_deletes_nothing_while_the_groups_are_lost);
     tcase_add_test(tcase, acked_keeps_a_schedule_that_is_not_loaded_yet);
     tcase_add_test(tcase, a_bound_beyond_the_stream_is_named_in_the_refusal);
+    tcase_add_loop_test(tcase, a_repeat_is_new_only_if_it_erases_more, 0, 2);
     return run_case(tcase);
 }

@@ -55,7 +55,9 @@ static inline struct msg store(struct bucket_run *run, struct uuid key, uint32_t
     rec_pack_new_event(&events, &event);
     if (deletes != NULL)
         rec_pack_deletion_ask(&asks, deletes);
-    const uint64_t flags = APPEND_RETRY | (is_deletions(&key, event.stream) ? APPEND_DELETES : 0);
+    const bool is_bounded = deletes != NULL && (deletes->flags & DELETION_BOUNDED) != 0;
+    const uint64_t flags = APPEND_RETRY | (is_bounded ? APPEND_GIVEN_ID : 0) |
+                           (is_deletions(&key, event.stream) ? APPEND_DELETES : 0);
     const struct msg reply = ask(run, &(struct msg){.tag = TAG_append_req,
                                                     .u.append_req = {.flags = flags,
                                                                      .partition_key = key,
