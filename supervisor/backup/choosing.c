@@ -7,7 +7,8 @@
  * 4. Every bucket that should have a log is in some backup, unless the operator gives it up.
  * 5. The number of buckets fits, and no corrupt log is to be divided.
  * 6. The chosen backups reach the position of --until.
- * 7. The chosen backups match their checksums. This is last, because it reads all their files.
+ * 7. The chosen backups match their checksums. This is late, because it reads all their files.
+ * 8. The segments of each chosen log fit together.
  *
  * The first demand that fails is explained on stderr.
  *
@@ -56,6 +57,18 @@ static bool check_sources(struct restore *restore)
     const bool good = error.len == 0;
     buf_release(&error);
     return good;
+}
+
+/* Demand 8. A download's segments were written from one hash chain. */
+static bool check_strays(const struct restore *restore)
+{
+    for (uint32_t i = 0; i < restore->sources[0].meta->bucket_count; i++) {
+        const struct choice *choice = &restore->buckets[i];
+        if (choice->source != NULL && !choice->source->is_unpacked &&
+            !choice_check_strays(choice, i))
+            return false;
+    }
+    return true;
 }
 
 static bool choose(struct restore *restore)
@@ -207,5 +220,5 @@ bool choosing_run(struct restore *restore)
     return choose(restore) && divergence_rule_out(restore->sources, restore->count) &&
            check_named(restore) && check_buckets(restore) &&
            choosing_check_count(restore, restore->sources[0].meta) && check_divisible(restore) &&
-           check_until(restore) && check_sources(restore);
+           check_until(restore) && check_sources(restore) && check_strays(restore);
 }

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "bucketd/core/log/entries.h"
+#include "bucketd/core/index/inventory.h"
 #include "bucketd/core/index/segment_files.h"
 #include "bucketd/core/log/segment.h"
 #include "bucketd/core/runs/file.h"
@@ -30,11 +31,13 @@ struct bucket_copy {
     bool behind_damage;  /* the segment before is corrupt or missing */
     bool lacks_snapshot; /* of the groups, since the last corrupt segment */
     bool ends_early;     /* as the last backup does: no data follows up to the point */
+    bool *strays;        /* a flag for each segment */
     struct copied done;  /* so far */
     struct unsettled unsettled;
 };
 
 static bool copy_log(struct bucket_copy *bucket);
+static void find_strays(struct bucket_copy *bucket, uint64_t disk_id, uint64_t count);
 static bool copy_runs(struct bucket_copy *bucket);
 static bool copy_snapshot(struct bucket_copy *bucket, uint64_t segment);
 static bool follow_prepares(struct bucket_copy *bucket, uint64_t segment, uint64_t copied_before);
@@ -95,6 +98,7 @@ bool copy_bucket(struct copy *copy, const struct point *point, struct copied *re
     struct copied *done = &bucket.done;
     done->lacks_parts = !unsettled_is_empty(&bucket.unsettled);
     unsettled_release(&bucket.unsettled);
+    free(bucket.strays);
     if (point->kind == POINT_COMMITTED) {
         done->end_lost |= done->end.last.idx < point->idx && !bucket.ends_early;
         done->commit_idx = done->end.last.idx;
@@ -161,6 +165,9 @@ static bool copy_log(struct bucket_copy *bucket)
         return true;
     while (listing.count > 1 && begins_behind_point(bucket, listing.count - 1))
         listing.count--;
+    find_strays(bucket, recorded ? record.disk_id : 0, listing.count);
+    for (; listing.count > 0 && bucket->strays[listing.count - 1]; listing.count--)
+        bucket->done.end_lost = true;
     for (uint64_t segment = 0; segment < listing.count; segment++) {
         const uint64_t copied_before = bucket->copy->copied_files;
         if (!(segment + 1 < listing.count              ? copy_sealed(bucket, segment)
@@ -174,6 +181,25 @@ static bool copy_log(struct bucket_copy *bucket)
             return false;
     }
     return !bucket->copy->takes_runs || bucket->done.corrupt == 0 || copy_runs(bucket);
+}
+
+/* `disk_id` is that of segments/newest, which may be missing or of another copy. Unless the first
+ * segment confirms it, the last segment tells the log's disk id. */
+static void find_strays(struct bucket_copy *bucket, uint64_t disk_id, uint64_t count)
+{
+    const struct format_salt first = wal_salt(&bucket->wal, 0);
+    const struct format_salt last = wal_salt(&bucket->wal, count - 1);
+    struct segment_header header;
+    const bool is_confirmed =
+        wal_header_peek(bucket->from, &first, &header) == ERR_OK && header.disk_id == disk_id;
+    if (!is_confirmed && wal_header_peek(bucket->from, &last, &header) == ERR_OK)
+        disk_id = header.disk_id;
+    bucket->strays = segments_find_strays(bucket->from, &bucket->wal, disk_id, count);
+    for (uint64_t segment = 0; segment < count; segment++) {
+        if (bucket->strays[segment])
+            fprintf(stderr, "sierradb: %s " COPY_STRAY_TEXT ", and counts as missing\n",
+                    log_path(bucket, segment).text);
+    }
 }
 
 struct run_listing {
@@ -426,6 +452,8 @@ static bool copy_sealed(struct bucket_copy *bucket, uint64_t segment)
     struct layout_path from = log_path(bucket, segment);
     bool unreadable = false;
     bucket->behind_damage = false;
+    if (bucket->strays[segment])
+        return keep_corrupt(bucket, segment);
     if (reuse_sealed(bucket, segment))
         return true;
     if (access(from.text, F_OK) != 0 && errno == ENOENT)
@@ -448,8 +476,9 @@ static bool keep_corrupt(struct bucket_copy *bucket, uint64_t segment)
     struct copy *copy = bucket->copy;
     struct layout_name name = log_name(bucket, segment);
     bool there = store_find(&copy->to, name.text) != ERR_NOTFOUND;
-    fprintf(stderr, "sierradb: %s/%s is %s\n", copy->from, name.text,
-            there ? "corrupt" : "missing");
+    if (!bucket->strays[segment])
+        fprintf(stderr, "sierradb: %s/%s is %s\n", copy->from, name.text,
+                there ? "corrupt" : "missing");
     if (bucket->refuses_damage) {
         copy->damaged = true;
         copy->damaged_bucket = bucket->point->bucket;
@@ -460,7 +489,11 @@ static bool keep_corrupt(struct bucket_copy *bucket, uint64_t segment)
         bucket->done.first_corrupt = segment;
     bucket->behind_damage = bucket->lacks_snapshot = true;
     bool kept = !there || note_copied(copy, name.text), unreadable = false;
-    for (unsigned i = 0; kept && i < COPY_DERIVED_FILES; i++) {
+    /* Files that were derived from a stray are no more the log's than the stray is. */
+    const struct format_salt salt = wal_salt(&bucket->wal, segment);
+    const bool has_derived =
+        !bucket->strays[segment] || index_find_origin(bucket->from, &salt) == ORIGIN_FOREIGN;
+    for (unsigned i = 0; kept && has_derived && i < COPY_DERIVED_FILES; i++) {
         name = layout_segment_file(bucket->point->bucket, segment, copy_derived_file(i));
         kept = access(layout_path(copy->from, name.text).text, F_OK) != 0 ||
                (store_put(&copy->to, name.text, copy->from, &copy->pace, &unreadable) &&

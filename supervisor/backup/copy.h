@@ -5,6 +5,7 @@
  *
  * Without such a point, the copy ends with the last entry in the files: a replica isn't told at
  * once that an entry was acknowledged. A corrupt segment that nobody can repair is copied as it is.
+ * A stray (inventory.h) is left out, like a missing one: its entries may be another log's.
  */
 #pragma once
 
@@ -17,6 +18,8 @@
 #define COPY_CORRUPT_FILE "corrupt"
 /* Beside it, as far as the node had them: what a start can't make anew of such a segment. */
 #define COPY_DERIVED_FILES 6u
+/* What messages say of a stray's file. */
+#define COPY_STRAY_TEXT "doesn't fit the segments beside it"
 
 struct copy {
     const char *from;      /* the node's directory */

@@ -18,8 +18,11 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <time.h>
 
+#include "bucketd/core/index/inventory.h"
+#include "bucketd/readonly/disk_read.h"
 #include "common/config_keys.h"
 #include "common/layout.h"
 #include "supervisor/backup/copy.h"
@@ -210,6 +213,28 @@ bool choice_check(const struct choice *choice, uint32_t bucket)
     return source_refuse("%s/%s: %s", choice->source->store.dir,
                          layout_segment_file(bucket, choice->segments, "").text,
                          strerror(choice->lookup_errno));
+}
+
+bool choice_check_strays(const struct choice *choice, uint32_t bucket)
+{
+    const struct wal_config wal = source_log(choice->source, bucket);
+    const struct layout_path dir = layout_bucket(choice->source->store.dir, bucket);
+    struct disk *disk = disk_read_open(dir.text);
+    bool *strays = segments_find_strays(disk, &wal, 0, choice->segments);
+    uint64_t segment = 0;
+    while (segment < choice->segments && !strays[segment])
+        segment++;
+    free(strays);
+    if (!disk_read_finish(disk))
+        return false;
+    if (segment == choice->segments)
+        return true;
+    struct buf problem = {0};
+    buf_printf(&problem, "%s/%s " COPY_STRAY_TEXT, choice->source->store.dir,
+               layout_segment_file(bucket, segment, LAYOUT_LOG_FILE).text);
+    source_refuse_damaged(choice->source, buf_span(&problem));
+    buf_release(&problem);
+    return false;
 }
 
 bool choice_check_events(const struct choice *choice, uint32_t bucket, uint64_t events)

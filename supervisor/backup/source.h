@@ -55,6 +55,8 @@ struct wal_config source_log(const struct source *source, uint32_t bucket);
 struct choice choice_of(const struct source *source, uint32_t bucket);
 /* Checks that all of the log's segments could be counted. */
 bool choice_check(const struct choice *choice, uint32_t bucket);
+/* Checks that the log has no stray segment (inventory.h), which older versions have copied. */
+bool choice_check_strays(const struct choice *choice, uint32_t bucket);
 /* Checks that a log with this many events has all that backup.json names, or is known to be
  * corrupt. */
 bool choice_check_events(const struct choice *choice, uint32_t bucket, uint64_t events);

@@ -12,9 +12,17 @@
 #include "bucketd/core/index/file.h"
 #include "bucketd/core/index/origin.h"
 #include "bucketd/core/log/segment.h"
+#include "common/assert.h"
+
+/* What the headers of a log's own segments say. A bucket count or disk id of 0 isn't compared. */
+struct owner {
+    uint32_t node, bucket_count;
+    uint64_t disk_id;
+};
 
 static bool file_exists(struct disk *disk, uint64_t segment, const char *name);
-static bool is_of_another(struct disk *disk, const struct format_salt *salt, uint32_t node);
+static bool is_to_blame(struct disk *disk, const struct format_salt *salt, struct owner owner);
+static bool is_of_another(struct disk *disk, const struct format_salt *salt, struct owner owner);
 static bool chain_breaks_after(struct disk *disk, const struct format_salt *salt);
 static enum err read_first_chain(struct disk *disk, const struct format_salt *salt,
                                  uint64_t *ret_chain);
@@ -39,13 +47,33 @@ struct segment_inventory segment_inventory_take(struct disk *disk, const struct 
 
 bool segment_is_stray(struct disk *disk, const struct format_salt *salt, uint32_t node)
 {
-    struct format_salt before = *salt, next = *salt;
-    before.segment--;
-    next.segment++;
-    if (!is_of_another(disk, salt, node))
-        return chain_breaks_after(disk, salt) && !is_of_another(disk, &next, node);
-    return chain_breaks_after(disk, salt) ||
-           (salt->segment > 0 && chain_breaks_after(disk, &before));
+    return is_to_blame(disk, salt, (struct owner){.node = node});
+}
+
+bool *segments_find_strays(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
+                           uint64_t count)
+{
+    const struct owner owner = {config->node, config->bucket_count, disk_id};
+    bool *strays = calloc(count + 1, sizeof *strays);
+    ASSERT(strays != NULL);
+    uint64_t own_end = 0; /* The segments from here on are all of other logs. */
+    bool has_stray = false;
+    for (uint64_t segment = 0; segment < count; segment++) {
+        const struct format_salt salt = wal_salt(config, segment);
+        struct segment_header header;
+        strays[segment] = is_to_blame(disk, &salt, owner);
+        if (!is_of_another(disk, &salt, owner)) {
+            own_end = segment + 1;
+            has_stray = false;
+            continue;
+        }
+        /* A segment from before a split is a stray even if its chain fits. */
+        has_stray |= strays[segment] || (wal_header_peek(disk, &salt, &header) == ERR_OK &&
+                                         header.bucket_count != config->bucket_count);
+        for (; has_stray && own_end <= segment; own_end++)
+            strays[own_end] = true;
+    }
+    return strays;
 }
 
 static bool file_exists(struct disk *disk, uint64_t segment, const char *name)
@@ -58,10 +86,25 @@ static bool file_exists(struct disk *disk, uint64_t segment, const char *name)
     return true;
 }
 
-static bool is_of_another(struct disk *disk, const struct format_salt *salt, uint32_t node)
+/* Returns true if the chain breaks at one of the segment's ends, and the segment is the cause. */
+static bool is_to_blame(struct disk *disk, const struct format_salt *salt, struct owner owner)
+{
+    struct format_salt before = *salt, next = *salt;
+    before.segment--;
+    next.segment++;
+    if (!is_of_another(disk, salt, owner))
+        return chain_breaks_after(disk, salt) && !is_of_another(disk, &next, owner);
+    return chain_breaks_after(disk, salt) ||
+           (salt->segment > 0 && chain_breaks_after(disk, &before));
+}
+
+static bool is_of_another(struct disk *disk, const struct format_salt *salt, struct owner owner)
 {
     struct segment_header header;
-    return wal_header_peek(disk, salt, &header) == ERR_OK && header.node != node;
+    return wal_header_peek(disk, salt, &header) == ERR_OK &&
+           (header.node != owner.node ||
+            (owner.bucket_count != 0 && header.bucket_count != owner.bucket_count) ||
+            (owner.disk_id != 0 && header.disk_id != owner.disk_id));
 }
 
 /* Returns false if either segment can't tell. Reads and the scrubber find such corruption. */

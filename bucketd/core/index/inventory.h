@@ -4,6 +4,7 @@
 #pragma once
 
 #include "bucketd/core/index/index.h"
+#include "bucketd/core/log/log.h"
 
 struct segment_inventory {
     enum err data_err; /* the result of opening data.evts */
@@ -26,3 +27,9 @@ struct segment_inventory segment_inventory_take(struct disk *disk, const struct 
  * cluster id: a cluster with the same name, or a copy that has gone its own way. If the chain
  * breaks between two segments, the stray is the one of another node, or else the earlier one. */
 bool segment_is_stray(struct disk *disk, const struct format_salt *salt, uint32_t node);
+/* Judges a log's first `count` segments, for a caller that gives strays up, and so must blame the
+ * right side of a break. A header's disk id and bucket count tell that too, and a stray of another
+ * log takes its neighbours of other logs with it. `disk_id` is 0 if it is unknown. Returns a flag
+ * for each segment, which the caller frees. */
+bool *segments_find_strays(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
+                           uint64_t count);
