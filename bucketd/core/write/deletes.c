@@ -211,6 +211,7 @@ enum err deletes_check_repeat(struct events *events, const struct msg_append_req
     enum err err = rec_next_deletion_ask(&list, &ask);
     if (err == ERR_OK)
         err = resolve(events, NULL, (uint32_t)req->partition, &ask, &now);
+    events->append.outcomes.len = 0; /* A repeat gets the outcomes of its record. */
     if (err != ERR_OK)
         return err == ERR_AGAIN ? ERR_AGAIN : ERR_READ;
     if (now.erased_below > 0 && !have_erased(earlier, ask.versions, now.erased_below - 1, true))
