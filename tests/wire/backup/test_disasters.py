@@ -232,10 +232,18 @@ def test_an_empty_newest_segment_behind_a_corrupt_one_takes_appends(single, star
 @pytest.mark.skipif(shutil.which("strace") is None, reason="needs strace")
 def test_a_block_that_the_disk_cannot_read_is_left_out(single, tmp_path):
     segment = single.segments()[0][1]
-    fail = ["strace", "-o", "/dev/null", "-P", segment, "-e", "inject=pread64:error=EIO:when=2..3"]
-    words = [*fail, single.binary, "backup", tmp_path, "-d", single.dir, "--offline"]
     environment = single.environment() | {"ASAN_OPTIONS": "detect_leaks=0"}  # the leak checker uses ptrace too
-    done = subprocess.run(words, env=environment, capture_output=True, text=True, check=False)
+
+    def traced(target, *options):
+        strace = ["strace", "-o", tmp_path / "trace", "-s", "0", "-P", segment, "-e", "trace=pread64", *options]
+        words = [*strace, single.binary, "backup", tmp_path / target, "-d", single.dir, "--offline"]
+        return subprocess.run(words, env=environment, capture_output=True, text=True, check=False)
+
+    # Small reads of the header and the footer come before those of the copy.
+    assert traced("intact").returncode == 0
+    sizes = re.findall(r", (\d+), \d+\) += ", (tmp_path / "trace").read_text())
+    first = next(number for number, size in enumerate(sizes, 1) if int(size) >= 65536)
+    done = traced("failing", "-e", f"inject=pread64:error=EIO:when={first}..{first + 1}")
     assert done.returncode == 1 and "segment 1 is corrupt" in done.stderr, done
     data = Path(segment).read_bytes()
     copy = Path(done.stdout.split(":")[0], os.path.relpath(segment, single.dir))
