@@ -2,7 +2,7 @@
 
 `cluster buckets` is refused while a node runs the old release. The upgrade alone keeps the data format, so a node can
 still be downgraded. The split raises the format on all nodes, a restore from the archive has all events, and the old
-release then refuses the data.
+release then refuses the data. A release that can split is instead upgraded in the middle of a split.
 
 A Trial runs the cluster and its clients, and `expect` records a failure. `upgrade` restarts one node with a build, also
 an older one. `split` waits until all nodes serve the new buckets (shards). `finish` ends the load, checks the clients'
@@ -14,12 +14,16 @@ from archiving import expect_restored
 from growth import upgrade
 from loaded import SMALL, trial_of
 from released import Release
+from scenarios_catchup import fill
+from scenarios_deletion import CONFIG as DELETION
+from scenarios_deletion import Erasing
 from scenarios_grow import command
-from scenarios_split import finish, split
+from scenarios_split import LIGHT, begin, finish, phase_of, split, wait_switched
 from support.report import Result
 from trial import Trial
 
 SPLIT_FORMAT = 18  # the number of the data directory's format that came with splits
+RATE = "cluster.copy_bytes_per_s"
 
 
 def steps(trial: Trial, release: Release, build: str) -> None:
@@ -48,3 +52,26 @@ def steps(trial: Trial, release: Release, build: str) -> None:
 def run(release: Release, seed: int, build: str, port: int, result: Result) -> None:
     with trial_of(port, seed, result, config=SMALL, build=release.build(), writers=4, probers=4) as trial:
         steps(trial, release, build)
+
+
+def midway(count: int, release: Release, seed: int, build: str, port: int, result: Result) -> None:
+    """The old release begins a split, and `count` nodes are upgraded while they copy. The others switch as they are.
+    The copying is too slow to end until each node restarts with a higher rate. Erasures come before and in between."""
+    config = DELETION | {"segment.size_bytes": 1 << 20}
+    with trial_of(port, seed, result, config=config | {RATE: 64 << 10}, build=release.build(), **LIGHT) as trial:
+        nodes, erasing = trial.begin().cluster.nodes, Erasing(trial)
+        fill(trial, 32 << 20)
+        erasing.erase()
+        begin(nodes[0], 8).kill()
+        for node in nodes[:count]:
+            upgrade(trial, node.index, build)
+            trial.expect(phase_of(node) == "open", f"the split goes on after node {node.index}: {phase_of(node)}")
+            erasing.erase()
+        for node in nodes:
+            node.config |= {RATE: 64 << 20}
+            upgrade(trial, node.index, node.build)
+        wait_switched(trial, 8)
+        erasing.wait_gone("after the split")
+        for node in nodes[count:]:
+            upgrade(trial, node.index, build)
+        finish(trial, [])

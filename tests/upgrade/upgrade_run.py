@@ -125,6 +125,9 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
             yield case(f"{BEFORE_EVEN.version}/even", BEFORE_EVEN, even.run, BEFORE_EVEN, options.seed)
         case "splits":
             yield case(f"{BEFORE_SPLITS.version}/splits", BEFORE_SPLITS, splits.run, BEFORE_SPLITS, options.seed)
+            release = BY_VERSION["0.6.0"]
+            for count in 1, 2, 3:
+                yield case(f"0.6.0/splits-midway-{count}", release, splits.midway, count, release, options.seed)
         case "archive":
             yield from (case(f"{each.version}/archive", each, archiving.run, each, options.seed) for each in RELEASES)
         case "misread":
