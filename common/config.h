@@ -68,7 +68,7 @@ struct config {
         char *old_secret; /* as secret */
         char *secret_file;
         char *leader_zone;
-        bool balance_leaders;
+        bool bootstrap, balance_leaders;
         uint64_t replace_after_ms, copy_bytes_per_s;
     } cluster;
     struct {

@@ -2,7 +2,7 @@
 supervisor_core_lib = static_library('supervisor_core',
   'node/allowance.c', 'node/group_figures.c',
   'node/introduce.c', 'node/metrics.c', 'node/patience.c', 'node/ready.c', 'node/stats.c', 'node/supervisor.c',
-  'node/split_rules.c',
+  'node/first_start.c', 'node/split_rules.c',
   include_directories: root, link_with: [proto_lib, common_lib])
 supervisor_files_lib = static_library('supervisor_files',
   'node/datadir.c', 'node/meta.c', 'node/meta_plan.c', 'node/meta_split.c',

@@ -108,6 +108,7 @@ unit_tests = [
     [supervisor_core_lib, proto_lib, common_lib]],
   ['supervisor_staged', ['supervisor/supervisor_staged_test.c', 'supervisor/supervisor_support.c'],
     [supervisor_core_lib, proto_lib, common_lib]],
+  ['first_start', 'supervisor/first_start_test.c', [supervisor_core_lib, proto_lib, common_lib]],
   ['split_rules', 'supervisor/split_rules_test.c', [supervisor_core_lib, proto_lib, common_lib]],
   ['swap', 'supervisor/swap_test.c', [supervisor_files_lib, supervisor_core_lib, proto_lib, common_lib]],
   ['ready', ['supervisor/ready_test.c', 'supervisor/supervisor_support.c'],
