@@ -209,6 +209,15 @@ const char *config_where_of(const struct config *config, const char *section, co
     return config->memory->where[key - config_keys];
 }
 
+void config_set_origin(struct config *config, const struct config_key *key,
+                       enum config_origin origin, const char *where)
+{
+    char **place = &config->memory->where[key - config_keys];
+    config->memory->origin[key - config_keys] = origin;
+    free(*place);
+    *place = where != NULL ? copy_text(where) : NULL;
+}
+
 static bool set_text(struct config *config, const struct config_key *key, const char *value)
 {
     char **field = field_of(config, key);

@@ -51,6 +51,9 @@ enum config_origin config_origin_of(const struct config *config, const char *sec
                                     const char *name);
 /* "FILE:LINE", "environment variable X"; NULL: the default. */
 const char *config_where_of(const struct config *config, const char *section, const char *name);
+/* Replaces what those two return for the key, and keeps its value. */
+void config_set_origin(struct config *config, const struct config_key *key,
+                       enum config_origin origin, const char *where);
 /* Remembers a value of the file's nodes[node] until config_finish knows which node this is. */
 void config_override(struct config *config, unsigned node, const struct config_key *key,
                      const char *value, const char *where);

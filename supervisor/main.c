@@ -34,7 +34,7 @@
 #include "supervisor/operator/top.h"
 #include "supervisor/operator/verify.h"
 
-static int run(int argc, char **argv, const struct launch *launch);
+static int run(int argc, char **argv, struct launch *launch);
 static bool takes(struct options *options, const char *name);
 static int run_command(const struct options *options, bool help);
 static void warn_of_node_options(const struct options *options);
@@ -44,7 +44,7 @@ static void warn_of_secrets(const struct options *options, const struct config *
 static void warn_of_commas(const char *key, const char *patterns);
 static enum err load_for_node(const struct options *options, struct config *ret_config);
 static int check_config(const struct options *options);
-static int run_node(const struct options *options, const struct launch *launch);
+static int run_node(const struct options *options, struct launch *launch);
 
 /* In the order of operator_commands. */
 static int (*const functions[])(const struct options *options) = {
@@ -54,20 +54,14 @@ static int (*const functions[])(const struct options *options) = {
 
 int main(int argc, char **argv)
 {
-    /* What a careless parent left open must not reach the children. */
-    struct launch launch = {.kept = ports_inherit()};
-    if (realpath("/proc/self/exe", launch.program) == NULL) /* `ps` shows its last part */
-        snprintf(launch.program, sizeof launch.program, "/proc/self/exe");
-    launch.argv = calloc((size_t)argc + 1, sizeof *argv); /* parsing changes their order */
-    if (launch.argv == NULL)
-        return EXIT_FAILURE;
-    memcpy(launch.argv, argv, (size_t)argc * sizeof *argv);
+    struct launch launch;
+    launch_init(&launch, argc, argv);
     const int status = run(argc, argv, &launch);
-    free(launch.argv);
+    launch_release(&launch);
     return status;
 }
 
-static int run(int argc, char **argv, const struct launch *launch)
+static int run(int argc, char **argv, struct launch *launch)
 {
     struct options options;
     if (!options_parse(argc, argv, &options))
@@ -215,12 +209,18 @@ static int check_config(const struct options *options)
     return valid ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
-static int run_node(const struct options *options, const struct launch *launch)
+static int run_node(const struct options *options, struct launch *launch)
 {
     struct config config;
     struct buf error = {0};
-    if (load_for_node(options, &config) == ERR_OK) {
+    enum err err = ERR_OK;
+    launch_defer_reload();
+    if (launch->is_restart)
+        launch_take_config(launch, &config);
+    else if ((err = load_for_node(options, &config)) == ERR_OK)
         warn_of_secrets(options, &config);
+    if (err == ERR_OK) {
+        launch_record(launch, &config);
         if (restored_take(&config, &error) == ERR_OK && unused_clear(&config, &error) == ERR_OK)
             node_run(&config, launch);
         fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);

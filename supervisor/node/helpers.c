@@ -35,7 +35,7 @@
 
 struct helper_row {
     const char *name;
-    const char *folder;        /* the directory in a build; the program is sierradb-FOLDER */
+    enum program_kind program;
     const char *missing_event; /* NULL: another row warns of this program */
     const char *again;         /* the reason to log when it asks for a restart */
     size_t setting;            /* the offset of a string in struct config; empty: not wanted */
@@ -69,21 +69,21 @@ static void on_helper_exit(void *ctx, const char *how, bool again);
 
 static const struct helper_row rows[HELPER_KINDS] = {
     [HELPER_WEB] = {.name = "webd",
-                    .folder = "webd",
+                    .program = PROGRAM_WEBD,
                     .missing_event = "web.missing",
                     .again = "its certificate was renewed",
                     .setting = offsetof(struct config, http.address),
                     .listens = true,
                     .files = files_of_web},
     [HELPER_ARCHIVE] = {.name = "archived",
-                        .folder = "archived",
+                        .program = PROGRAM_ARCHIVED,
                         .missing_event = "archive.missing",
                         .again = "it has a new directory",
                         .setting = offsetof(struct config, archive.url),
                         .gets_credentials = true,
                         .files = opener_paths_of_archive},
     [HELPER_STAGED_ARCHIVE] = {.name = "staged-archived",
-                               .folder = "archived",
+                               .program = PROGRAM_ARCHIVED,
                                .again = "it has a new directory",
                                .setting = offsetof(struct config, archive.url),
                                .gets_credentials = true,
@@ -92,19 +92,18 @@ static const struct helper_row rows[HELPER_KINDS] = {
 };
 
 struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct config *config,
-                           const struct process_spec *spec, struct ports *kept,
+                           const struct process_spec *spec, struct launch *launch,
                            const struct log *log)
 {
     const struct helper_row *row = &rows[kind];
     const char *address = *(char *const *)(const void *)((const char *)config + row->setting);
-    struct program program;
-    char name[32];
+    const struct program program = launch->programs[row->program];
     if (address[0] == '\0')
         return NULL;
-    snprintf(name, sizeof name, "sierradb-%s", row->folder);
-    if (process_find_program(name, row->folder, &program) != ERR_OK) {
+    if (program.path == NULL) {
         if (row->missing_event != NULL)
-            log_warn(log, row->missing_event, "reason=\"there is no program %s\"", name);
+            log_warn(log, row->missing_event, "reason=\"there is no program sierradb-%s\"",
+                     launch_program_name(row->program));
         return NULL;
     }
     struct helper *helper = calloc(1, sizeof *helper);
@@ -127,7 +126,7 @@ struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct 
         return helper;
     }
     helper->closed = false;
-    helper->spec.input_fd = ports_take(kept, address);
+    helper->spec.input_fd = ports_take(&launch->kept, address);
     if (helper->spec.input_fd < 0)
         helper->spec.input_fd = listen_on(address);
     if (helper->spec.input_fd >= 0) {

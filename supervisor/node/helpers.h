@@ -3,8 +3,7 @@
  * hangs is restarted with a backoff, until it is closed or told to finish. */
 #pragma once
 
-#include "supervisor/node/ports.h"
-#include "supervisor/node/process.h"
+#include "supervisor/node/launch.h"
 
 /* HELPER_STAGED_ARCHIVE runs only during a split, between helper_begin and helper_close. */
 enum helper_kind { HELPER_WEB, HELPER_ARCHIVE, HELPER_STAGED_ARCHIVE };
@@ -13,14 +12,14 @@ enum helper_kind { HELPER_WEB, HELPER_ARCHIVE, HELPER_STAGED_ARCHIVE };
 struct helper;
 
 /* Creates a helper and starts it, except that HELPER_STAGED_ARCHIVE begins closed. webd inherits a
- * listening socket, from `kept` or a new one; if its port is taken, it starts once that is free.
+ * listening socket, a kept or a new one; if its port is taken, it starts once that is free.
  * `spec` needs no program, boot, opens or input_fd. `config` and what `spec` points to must live as
  * long as the node.
  *
  * Returns NULL if the helper isn't configured, or if its program is missing, which is logged. All
  * functions below accept NULL. */
 struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct config *config,
-                           const struct process_spec *spec, struct ports *kept,
+                           const struct process_spec *spec, struct launch *launch,
                            const struct log *log);
 /* Starts an archived that is closed and has exited. It gets the packed message `attached` after its
  * configuration. */

@@ -118,6 +118,12 @@ struct node_split {
     uint64_t retry_ms;         /* what the disk has refused isn't tried before this time */
 };
 
+/* A reload that an operator has asked for. */
+struct reload {
+    bool is_wanted;      /* a request waits for its turn */
+    const char *program; /* what the stopping node executes; NULL: it restarts instead */
+};
+
 struct node {
     struct config *config;
     struct launch launch;
@@ -152,6 +158,7 @@ struct node {
     struct archive_stopping archive_stopping;
     struct roll_call *roll_call; /* supervisor/node/roll_call.h; NULL: none */
     struct node_split split;
+    struct reload reload;
     struct supervisor supervisor;
     struct node_child *children;
     struct control *control;
@@ -169,8 +176,10 @@ static inline uint64_t node_now_ms(void)
 /* --- life.c --- */
 /* A second call kills. */
 void life_stop(struct node *node, uint64_t now_ms);
-/* Kills the processes, and starts the program again in this one. The clients' ports stay open. */
+/* Kills the processes, and restarts with the same programs and settings (launch.h). */
 void life_reload(struct node *node, const char *reason);
+/* The same with the installed programs and the present settings, as SIGUSR2 asks. */
+void life_ask_reload(struct node *node);
 /* A signal that comes while the supervisor starts again waits for its handler. */
 void life_hold_signals(bool holds);
 /* Does what is due, which may be the end of the process. Returns when it wants to be called next.

@@ -4,8 +4,9 @@
  * iteration of the event loop. A repeated life_stop kills the processes, and a stop during a reload
  * cancels the new start.
  *
- * A reload waits for nothing: it kills the processes, which is as safe as any crash, and executes
- * the program again in the same process. The ports for clients stay open throughout (ports.h). */
+ * A restart or a reload (launch.h) waits for nothing: it kills the processes, which is as safe as
+ * any crash, and executes a program in the same process. The ports for clients stay open throughout
+ * (ports.h). */
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
@@ -59,6 +60,21 @@ void life_reload(struct node *node, const char *reason)
     notify_manager(&node->log, state);
 }
 
+void life_ask_reload(struct node *node)
+{
+    node->reload.is_wanted = node->stop_ms != 0;
+    if (node->stop_ms != 0)
+        return;
+    node->reload.program = node->launch.installed;
+    if (access(node->launch.installed, X_OK) != 0) {
+        log_warn(&node->log, "node.program_unusable",
+                 "program=\"%s\" error=\"%s\" effect=\"the running version starts again\"",
+                 node->launch.installed, strerror(errno));
+        node->reload.program = LAUNCH_RUNNING_PROGRAM;
+    }
+    life_reload(node, "SIGUSR2");
+}
+
 void life_hold_signals(bool holds)
 {
     sigset_t signals;
@@ -66,23 +82,37 @@ void life_hold_signals(bool holds)
     sigaddset(&signals, SIGTERM);
     sigaddset(&signals, SIGINT);
     sigaddset(&signals, SIGHUP);
+    sigaddset(&signals, SIGUSR2);
     sigprocmask(holds ? SIG_BLOCK : SIG_UNBLOCK, &signals, NULL);
 }
 
-/* The process id stays, so a container or a service manager goes on watching this node. If another
- * version was installed meanwhile, that one starts: only its programs are left for the child
- * processes. */
-static _Noreturn void start_again(struct node *node, uint64_t now_ms)
+/* Executes the program of a reload. Versions up to 0.6.0 would never unblock SIGUSR2, so it is
+ * ignored instead. The new program reads its settings later, and so serves such a request too. */
+static void exec_for_reload(const struct node *node)
 {
-    log_info(&node->log, "node.starting_again", "program=\"%s\" stop_ms=%lu", node->launch.program,
-             now_ms - node->stop_ms);
-    life_hold_signals(true);
+    sigset_t signals;
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGUSR2);
     (void)signal(SIGUSR2, SIG_IGN);
-    execv(node->launch.program, node->launch.argv);
+    sigprocmask(SIG_UNBLOCK, &signals, NULL);
+    execv(node->reload.program, node->launch.argv);
     log_warn(&node->log, "node.program_unusable",
              "program=\"%s\" error=\"%s\" effect=\"the running version starts again\"",
-             node->launch.program, strerror(errno));
-    execv("/proc/self/exe", node->launch.argv);
+             node->reload.program, strerror(errno));
+}
+
+/* The process id stays, so a container or a service manager goes on watching this node. */
+static _Noreturn void start_again(struct node *node, uint64_t now_ms)
+{
+    const char *program = node->reload.program;
+    log_info(&node->log, "node.starting_again", "program=\"%s\" stop_ms=%lu",
+             program != NULL ? program : LAUNCH_RUNNING_PROGRAM, now_ms - node->stop_ms);
+    life_hold_signals(true);
+    if (program != NULL)
+        exec_for_reload(node);
+    else if (node->reload.is_wanted)
+        (void)raise(SIGUSR2); /* It stays pending across the exec. */
+    launch_restart(&node->launch, node->config);
     log_error(&node->log, "node.not_reloaded", "error=\"%s\"", strerror(errno));
     _exit(EXIT_FAILURE);
 }

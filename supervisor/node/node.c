@@ -60,7 +60,6 @@ _Noreturn void node_run(struct config *config, const struct launch *launch)
     ASSERT(uv_loop_init(&node->loop) == 0);
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files is like a full disk */
-    signal(SIGUSR2, SIG_IGN); /* until there is something to reload */
     raise_open_files(node);
     original_warn(config);
     struct buf error = {0};
@@ -103,16 +102,15 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
     }
     if (allowance_check_files(config, resources_open_files(), error) != ERR_OK)
         return ERR_CONFIG;
-    enum err err = process_find_program("sierradb-netd", "netd", &node->netd);
-    if (err == ERR_OK)
-        err = process_find_program("sierradb-bucketd", "bucketd", &node->bucketd);
-    if (err != ERR_OK) {
+    node->netd = node->launch.programs[PROGRAM_NETD];
+    node->bucketd = node->launch.programs[PROGRAM_BUCKETD];
+    if (node->netd.path == NULL || node->bucketd.path == NULL) {
         buf_printf(error, "%s is missing: expected it beside this program or in %s\n",
                    node->netd.path == NULL ? "sierradb-netd" : "sierradb-bucketd",
                    SIERRADB_LIBEXEC_DIR);
-        return err;
+        return ERR_NOTFOUND;
     }
-    err = datadir_open(node->config, &node->datadir, error);
+    enum err err = datadir_open(node->config, &node->datadir, error);
     if (err == ERR_OK)
         err = roll_call_check_peer(node, error);
     if (err == ERR_OK)
@@ -495,11 +493,11 @@ static void on_signal(uv_signal_t *handle, int number)
     if (number == SIGHUP) {
         log_info(&node->log, "signal.ignored",
                  "signal=SIGHUP "
-                 "reason=\"a changed configuration needs a restart\"");
+                 "reason=\"a changed configuration needs SIGUSR2 or a restart\"");
         return;
     }
     if (number == SIGUSR2) {
-        life_reload(node, "SIGUSR2");
+        life_ask_reload(node);
         return;
     }
     /* A terminal or a service manager may send one wish to stop twice: to the group and to the
@@ -539,7 +537,7 @@ static void start_loop(struct node *node)
                                 .config_fd = node->open_config_fd};
     for (enum helper_kind kind = 0; kind < HELPER_KINDS; kind++)
         node->helpers[kind] =
-            helper_open(&node->loop, kind, node->config, &spec, &node->launch.kept, &node->log);
+            helper_open(&node->loop, kind, node->config, &spec, &node->launch, &node->log);
     ports_close(&node->launch.kept); /* the console's program may be missing */
 }
 

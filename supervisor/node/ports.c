@@ -1,7 +1,6 @@
 /* Listens for clients, tries the port for other nodes, and carries ports across a reload. */
 #include "supervisor/node/ports.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
@@ -31,7 +30,6 @@ static bool is_here_in_ipv4(const struct sockaddr_storage *address);
 static void keep_only(struct ports *kept, const char *address);
 static int open_port(const char *key, const char *text, struct buf *error);
 static int try_listen(const struct sockaddr_storage *address, socklen_t len);
-static bool is_kept(int fd);
 
 enum err ports_listen(const struct config *config, struct ports *kept, struct ports *ret_ports,
                       struct buf *error)
@@ -88,30 +86,15 @@ void ports_keep(int fd)
         (void)fcntl(fd, F_DUPFD, STDERR_FILENO + 1); /* if that fails, the port is opened anew */
 }
 
-/* The directory lists the descriptors in ascending order. */
-struct ports ports_inherit(void)
+bool ports_inherit(struct ports *kept, int fd)
 {
-    struct ports kept = {0};
-    DIR *dir = opendir("/proc/self/fd");
-    if (dir != NULL) {
-        const struct dirent *entry;
-        while (kept.count < PORTS_MAX && (entry = readdir(dir)) != NULL) {
-            const int fd = (int)strtol(entry->d_name, NULL, 10);
-            if (fd > STDERR_FILENO && is_kept(fd))
-                kept.fds[kept.count++] = fd;
-        }
-        closedir(dir);
-    }
-    unsigned first = STDERR_FILENO + 1;
-    for (unsigned i = 0; i < kept.count; i++) {
-        const unsigned fd = (unsigned)kept.fds[i];
-        if (first < fd)
-            close_range(first, fd - 1, 0);
-        (void)fcntl(kept.fds[i], F_SETFD, FD_CLOEXEC);
-        first = fd + 1;
-    }
-    close_range(first, ~0u, 0);
-    return kept;
+    int listens = 0;
+    socklen_t len = sizeof listens;
+    if (kept->count == PORTS_MAX || fcntl(fd, F_GETOWN) != getpid() ||
+        getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &len) != 0 || listens == 0)
+        return false;
+    kept->fds[kept->count++] = fd;
+    return true;
 }
 
 int ports_take(struct ports *kept, const char *address)
@@ -201,12 +184,4 @@ static int try_listen(const struct sockaddr_storage *address, socklen_t len)
     close(fd);
     errno = problem;
     return -1;
-}
-
-static bool is_kept(int fd)
-{
-    int listens = 0;
-    socklen_t len = sizeof listens;
-    return fcntl(fd, F_GETOWN) == getpid() &&
-           getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &len) == 0 && listens != 0;
 }

@@ -36,8 +36,7 @@ void ports_close(struct ports *ports);
 
 /* Leaves a duplicate of this listening socket open for the program that follows a reload. */
 void ports_keep(int fd);
-/* Returns the sockets that were kept for this program, and closes all other descriptors from 3 on.
- */
-struct ports ports_inherit(void);
+/* Adds the descriptor to `kept` if it is a socket that was kept for this program. */
+bool ports_inherit(struct ports *kept, int fd);
 /* Removes the socket that listens on this address, and returns it. -1: there is none. */
 int ports_take(struct ports *kept, const char *address);

@@ -14,6 +14,7 @@
 #include "common/assert.h"
 #include "common/config_keys.h"
 #include "common/datadir_write.h"
+#include "common/secret_file.h"
 #include "proto/child.h"
 
 #define CONFIG_FD 3
@@ -291,12 +292,16 @@ static int seal_config(const struct config *config, bool secrets, char *proxy, s
         buf_append_zeros(&text, 1);
         buf_append_span(&text, attached);
     }
+    return process_seal(&text);
+}
+
+int process_seal(struct buf *bytes)
+{
     int fd = memfd_create("sierradb-config", MFD_CLOEXEC | MFD_ALLOW_SEALING);
     ASSERT(fd >= 0);
-    ASSERT(datadir_write_all(fd, buf_span(&text)));
+    ASSERT(datadir_write_all(fd, buf_span(bytes)));
     ASSERT(fcntl(fd, F_ADD_SEALS, F_SEAL_WRITE | F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL) == 0);
-    explicit_bzero(text.ptr, text.len);
-    buf_release(&text);
+    secret_release(bytes);
     return fd;
 }
 

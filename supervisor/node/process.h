@@ -58,7 +58,9 @@ enum err process_find_program(const char *name, const char *build_folder,
                               struct program *ret_program) MUST_CHECK;
 /* Appends what a process that has ended has written to its input_fd, a file in memory. */
 void process_read_result(int fd, struct buf *out);
-/* The configuration in a sealed, anonymous file. Returns its descriptor. Without secrets, other
+/* Moves the bytes into a sealed file in memory, and wipes the buffer. Returns the descriptor. */
+int process_seal(struct buf *bytes);
+/* The configuration in such a file. Returns its descriptor. Without secrets, other
  * words stand for those that are set: a process may have to know that there is a password.
  * attached: a packed message, or nothing (proto/child.h). */
 int process_config_fd(const struct config *config, bool secrets, struct span attached);
