@@ -96,10 +96,10 @@ void split_on_gossip(struct cluster *cluster, uint32_t node, struct span records
 }
 
 /* Nodes with different bucket counts have no session, so a node that has missed the switch learns
- * of it here. The node obeys only if it has nothing to lose, or if it has taken part in the split:
- * that began in its own generation, and raised its data format. Id and generation alone prove
- * nothing, since all new clusters of one name have the same. So neither such a cluster nor a store
- * that was restored into more buckets can make anybody delete data. */
+ * of it here. The node obeys only if it has taken part in the split: that began in its own
+ * generation, and raised its data format. Id and generation alone prove nothing, since all new
+ * clusters of one name have the same. So neither such a cluster nor a store that was restored into
+ * more buckets can make anybody delete data. The supervisor decides for a node without data. */
 void split_on_refused(void *ctx, const struct msg_peer_hello *hello)
 {
     struct cluster *cluster = ctx;
@@ -109,12 +109,13 @@ void split_on_refused(void *ctx, const struct msg_peer_hello *hello)
                                         .next_generation = hello->generation,
                                         .parents = cluster->bucket_count,
                                         .children = hello->bucket_count};
-    const bool is_empty = !peers_own_has_data(cluster->peers) && !cluster_is_listed(cluster);
+    if (generation == GENERATION_INITIAL && hello->has_data)
+        msg_pack_peer_hello(cluster->config.supervisor_outbox(cluster->config.ctx), hello);
     /* The hello has its parents' generation plus 1, and 0 if its store was never split. */
     const bool has_taken_part =
         cluster->config.format >= DATA_FORMAT_SPLIT &&
         (generation == GENERATION_NONE || hello->parent_generation == generation + 1);
-    if (hello->parent_generation != 0 && (is_empty || has_taken_part) &&
+    if (hello->parent_generation != 0 && has_taken_part &&
         uuid_equal(&hello->log_id, &cluster->config.cluster_id) && split_plan_is_valid(&plan) &&
         hello->partition_count == cluster->config.config->partition.count)
         offer(cluster, &plan);

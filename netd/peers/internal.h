@@ -99,7 +99,7 @@ struct peers {
     bool is_new; /* as in gossip */
     struct endpoints endpoints;
     struct buf buckets, silences, note, activity, split;
-    struct peer_settings model; /* of a node whose generation this one has taken, or might */
+    struct peer_settings model; /* of a node whose generation this one has taken */
     struct node_set neighbours, detoured, unstable; /* as of the last tick */
     uint64_t format_heard;
 };

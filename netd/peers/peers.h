@@ -180,8 +180,6 @@ void peers_set_clock(struct peers *peers, uint64_t clock);
 /* A log has begun on this node: where another node's settings differ, it is that one's that are
  * wrong (netd/peers/settings.h). */
 void peers_has_data(struct peers *peers);
-/* Whether that has happened, or the node had a log or a membership list at its start. */
-bool peers_own_has_data(const struct peers *peers);
 
 /* The data directory has this format now (common/data_format.h). Nodes that don't know it lose
  * their sessions. */

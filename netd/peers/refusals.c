@@ -3,11 +3,7 @@
  * - A node's hello shows settings that don't fit, or a machine claims another node's index. The
  *   explanation is kept with the node, and logged when it changes, or again after PEER_WARNING_MS.
  * - A connection can't prove to be of this cluster. It is logged at a limited rate.
- * - A member has been silent for PEER_ABSENT_MS.
- *
- * If a refused node has a restored store, its settings are kept as peers->model. The supervisor
- * gets its generation (the store's identity since that restore), so that an empty node can follow
- * it. */
+ * - A member has been silent for PEER_ABSENT_MS. */
 #include "common/assert.h"
 #include "common/generation.h"
 #include "netd/peers/internal.h"
@@ -17,11 +13,6 @@
 void peers_has_data(struct peers *peers)
 {
     peers->own.settings.has_data = true;
-}
-
-bool peers_own_has_data(const struct peers *peers)
-{
-    return peers->own.settings.has_data;
 }
 
 void peers_set_parent_generation(struct peers *peers, uint64_t generation)
@@ -58,8 +49,6 @@ void peers_take_refusal(struct peer_node *node, const struct msg_peer_hello *hel
     const struct peer_settings *own = &node->peers->own.settings;
     struct peer_settings theirs = peer_settings_of(hello);
     struct buf text = {0};
-    if (peer_settings_are_restored(own, &theirs))
-        node->peers->model = theirs;
     peer_settings_explain(own, &theirs, node->node, hello->version, &text);
     keep_refusal(node, text, peer_settings_own_wrong(own, &theirs), "peer.other_settings");
     if (node->peers->callbacks.on_refused != NULL)
@@ -75,7 +64,9 @@ void peers_get_others_data(const struct peers *peers, struct rec_netd_state *sta
     state->peers_have_logs = false;
     for (uint32_t i = 0; i < peers->node_count && !state->peers_have_logs; i++) {
         const struct peer_node *node = &peers->nodes[i];
-        for (unsigned k = 0; k < node->bucket_count && node->alive; k++)
+        /* A peer's list must be stored first, because it keeps this node from beginning a log. */
+        const bool counts = node->alive && (node->list == 0 || peers->roster->count > 0);
+        for (unsigned k = 0; k < node->bucket_count && counts; k++)
             state->peers_have_logs |= node->buckets[k].last_idx >= LOG_BEGUN_IDX;
     }
 }

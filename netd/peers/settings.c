@@ -64,18 +64,6 @@ static bool was_split(const struct peer_settings *split, const struct peer_setti
            split->bucket_count > other->bucket_count && split->generation > other->generation;
 }
 
-/* A restored store has more buckets than its old settings say if it was split, before the restore
- * or after it. A node that has the store's id follows a split by netd/cluster/split.c instead. */
-bool peer_settings_are_restored(const struct peer_settings *own, const struct peer_settings *theirs)
-{
-    struct peer_settings raised = *own;
-    if (theirs->format >= DATA_FORMAT_SPLIT && !was_split(theirs, own) &&
-        own->format < DATA_FORMAT_SPLIT && peer_settings_have_generation(own))
-        raised.bucket_count = max_u64(own->bucket_count, theirs->bucket_count);
-    return own->generation == GENERATION_INITIAL && theirs->generation != GENERATION_INITIAL &&
-           fit(&raised, theirs);
-}
-
 bool peer_settings_deaf(const struct peer_settings *own, const struct peer_settings *theirs)
 {
     return theirs->knows == DATA_FORMAT_FIRST && own->format > DATA_FORMAT_FIRST;

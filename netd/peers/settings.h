@@ -23,9 +23,6 @@ struct peer_settings peer_settings_own(const struct config *config, bool has_dat
 struct peer_settings peer_settings_of(const struct msg_peer_hello *hello);
 bool peer_settings_agree(const struct peer_settings *a, const struct peer_settings *b);
 bool peer_settings_have_generation(const struct peer_settings *settings);
-/* They are of a restored store, and this node would fit into it. */
-bool peer_settings_are_restored(const struct peer_settings *own,
-                                const struct peer_settings *theirs);
 /* Its program is too old for this node's data, and too old to be told so. */
 bool peer_settings_deaf(const struct peer_settings *own, const struct peer_settings *theirs);
 /* This node has none of the cluster's data, and that one has: it is this one that is wrong. */

@@ -1,10 +1,10 @@
-/* Clears a data directory in which nothing was ever stored, so that its node can join a cluster or
- * take a restored store.
+/* Clears a data directory in which nothing was ever stored, so that its node can start as an empty
+ * one (node/first_start.h) or take a restored store.
  *
- * A directory counts as unused only if each log can be read without a problem, has no sealed
- * segment, and has no data: no event, and for a join no group either. Any doubt keeps the data. The
- * check is made under the directory's lock, and the removal is ordered so that the next start can
- * finish an interrupted one. */
+ * A directory counts as unused only if each log has one segment, can be read to its recorded end
+ * without a problem, and has no data: no event, and unless a store replaces it, no group or prepare
+ * either. Any doubt keeps the data. The check is made under the directory's lock, and the removal
+ * is ordered so that the next start can finish an interrupted one. */
 #include "supervisor/files/unused.h"
 
 #include <errno.h>
@@ -19,6 +19,7 @@
 #include "common/layout.h"
 #include "supervisor/files/tree.h"
 #include "supervisor/node/datadir.h"
+#include "supervisor/node/first_start.h"
 #include "supervisor/node/meta.h"
 #include "supervisor/node/swap.h"
 
@@ -75,22 +76,27 @@ enum err unused_clear_eventless(const char *dir, struct buf *error)
     return err;
 }
 
-/* Reads meta.json if the configuration is for a cluster, and the directory is that of an unused
- * single node. Returns ERR_CONFIG if that node has data, and ERR_NOTFOUND in all other cases. */
+/* Reads meta.json if the directory is that of an unused single node, and is to be cleared. Returns
+ * ERR_CONFIG if a node with data is configured for a cluster, and otherwise ERR_NOTFOUND. */
 static enum err open_unused(const struct config *config, struct meta **ret_meta, struct buf *error)
 {
     struct meta *meta;
     struct buf ignored = {0}; /* the start reads the file again, and reports it */
-    if ((!config_joins(config) && config->node.count == 1) || is_backup(config->dir))
-        return ERR_NOTFOUND;
-    enum err err = meta_read(config->dir, &meta, &ignored);
+    enum err err = is_backup(config->dir) ? ERR_NOTFOUND : meta_read(config->dir, &meta, &ignored);
     buf_release(&ignored);
     if (err != ERR_OK)
         return ERR_NOTFOUND;
-    if (meta->listed || meta->node_count > 1)
+    /* The logs are read only if the decision depends on them. */
+    const struct first_start_facts if_unused = {
+        .holding = meta_is_provisional(meta) ? HOLDS_PROVISIONAL : HOLDS_UNUSED,
+        .bucket_count = meta->bucket_count};
+    if (meta->listed || meta->node_count > 1 ||
+        first_start_decide(config, &if_unused) != START_CLEAR)
         err = ERR_NOTFOUND;
+    const enum err if_used =
+        config_joins(config) || config->node.count > 1 ? ERR_CONFIG : ERR_NOTFOUND;
     for (uint32_t bucket = 0; bucket < meta->bucket_count && err == ERR_OK; bucket++)
-        err = is_unused(meta, bucket, find_data) ? ERR_OK : ERR_CONFIG;
+        err = is_unused(meta, bucket, find_data) ? ERR_OK : if_used;
     if (err == ERR_CONFIG)
         buf_printf(error,
                    "the configuration is for node %u of a cluster, but %s has the data of a single "
@@ -120,9 +126,16 @@ static bool is_unused(const struct meta *meta, uint32_t bucket, on_record_fn *on
     bool used = false;
     struct wal_scan_result result;
     struct format_salt salt = {.cluster_id = meta->cluster_id, .bucket = bucket};
-    struct wal_scan scan = {.ctx = &used, .on_record = on_record};
+    struct newest_record newest;
+    struct wal_ends ends;
+    bool is_inferred;
+    struct wal_scan scan = {.ctx = &used, .on_record = on_record, .ends = &ends};
     struct disk *disk = disk_read_open(path.text);
-    enum err err = wal_scan_segment(disk, 0, &salt, &scan, &result);
+    enum err err = wal_ends_read(disk, &salt, &ends);
+    if (wal_newest_find(disk, &salt, &newest, &is_inferred) == ERR_OK && newest.segment > 0)
+        err = ERR_EXISTS;
+    if (err == ERR_OK)
+        err = wal_scan_segment(disk, 0, &salt, &scan, &result);
     disk_read_close(disk);
     if (err == ERR_NOTFOUND)
         return !meta_had_log(meta, bucket);
@@ -138,7 +151,7 @@ static void find_event(void *ctx, uint64_t offset, const struct wal_record *reco
 static void find_data(void *ctx, uint64_t offset, const struct wal_record *record)
 {
     (void)offset;
-    *(bool *)ctx |= entry_traits(record->kind).is_data;
+    *(bool *)ctx |= entry_traits(record->kind).is_data || record->kind == ENTRY_PREPARE;
 }
 
 /* Removes the node's data. meta.json first forgets the logs, so that their absence isn't taken for

@@ -1,11 +1,8 @@
-/* Decides what a node without data does, in the supervisor.
+/* Gathers the facts about a node without data, and does what first_start.h decides from them.
  *
- * - An empty node must not bootstrap a new store where the old one was lost. So with archive.url it
- *   is *unborn*: it has no meta.json and runs no bucket, until the archive proves to be empty, or
- *   another node has logs. empty_node_turn then saves meta.json, and reloads the node if its
- *   processes have already started. It returns whether they may start.
- * - A node without events follows a peer that was restored: it writes a meta.json with that peer's
- *   generation (the store's identity since the restore), and reloads.
+ * - A node that must wait is *unborn*: it has no meta.json and runs no bucket. When it may
+ *   bootstrap, it saves meta.json, and reloads if its processes have already started.
+ * - A node follows a peer by leaving that peer's identity in DIR/.restored, and reloading.
  * - `sierradb archive restore` asks whether the node is empty, and then lets it reload. It may add
  *   a *roll call*, in which the node asks who runs at the former members' addresses.
  *
@@ -15,8 +12,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/config_keys.h"
 #include "common/generation.h"
 #include "common/layout.h"
+#include "supervisor/node/first_start.h"
 #include "supervisor/node/internal.h"
 #include "supervisor/node/password.h"
 #include "supervisor/node/roll_call.h"
@@ -24,31 +23,114 @@
 /* The start waits this long for the storage's first answer. Clients wait in the port's backlog
  * meanwhile. */
 #define FIRST_ANSWER_MS_MAX 3000U
+/* A waiting node asks its only peer at this interval, but leaves the roll call to a restore. */
+#define ASK_PEER_MS      1000U
+#define RESTORE_QUIET_MS 10000U
 
+/* This is the one remedy for any lost machine. */
+#define REPLACE                                                                                    \
+    "To replace a lost machine, start it with its old index, the cluster's secret, "               \
+    "`--bootstrap false` and `--peers` with the address of one running node"
+
+static bool ask_peer(struct node *node, enum presence *ret_presence);
+static void refuse(const struct config *config, enum presence peer, struct buf *error);
 static bool has_download(const struct node *node);
 static bool save_meta(struct node *node);
-static void follow(struct node *node, const struct rec_netd_state *peers);
+static enum holding holding_of(const struct node *node);
 static void answer_as_empty(struct node *node, const struct msg_reload_req *request,
                             struct buf *answer);
 static void find_hindrances(const struct config *config, struct buf *out);
 
+enum err empty_node_open(struct node *node, struct buf *error)
+{
+    const struct config *config = node->config;
+    struct first_start_facts facts = {.holding = HOLDS_NOTHING};
+    while (first_start_asks_peer(config) && !ask_peer(node, &facts.only_peer))
+        uv_run(&node->loop, UV_RUN_DEFAULT);
+    const enum first_start verdict = first_start_decide(config, &facts);
+    if (verdict == START_REFUSE) {
+        refuse(config, facts.only_peer, error);
+        return ERR_CONFIG;
+    }
+    node->joins = verdict == START_JOIN;
+    if (node->joins)
+        return ERR_OK;
+    if (first_start_asks_peer(config) && config->cluster.bootstrap)
+        log_info(&node->log, "node.no_peer",
+                 "explanation=\"no member answers at network.peers, so that counts as this "
+                 "node's own address, and doesn't keep it from beginning a store\"");
+    node->meta = meta_new(config);
+    node->meta->is_unborn = verdict == START_WAIT;
+    meta_set_provisional(node->meta, first_start_is_provisional(config));
+    return node->meta->is_unborn ? ERR_OK : meta_save(node->meta, error);
+}
+
+/* Makes a roll call of the only peer, if one is due. Returns false until there is a new answer. */
+static bool ask_peer(struct node *node, enum presence *ret_presence)
+{
+    struct buf address = {0};
+    struct buf members = {0};
+    struct buf ignored = {0}; /* Without a secret, a member shows as a stranger. */
+    struct span presences = {0};
+    struct rec_presence presence = {.answer = PRESENCE_SILENT};
+    if (node_now_ms() < node->ask_peer_ms)
+        return false;
+    (void)!password_prepare_secret(node->config, false, &ignored);
+    config_print_peer(&node->config->network.peers.list[0], &address);
+    rec_pack_node_entry(&members, &(struct rec_node_entry){.address = buf_span(&address)});
+    const struct msg_reload_req request = {.roll_call = node->ask_peer_ms + 1,
+                                           .members = buf_span(&members)};
+    const bool is_answered = roll_call_poll(node, &request, &presences);
+    if (is_answered) {
+        (void)!rec_next_presence(&presences, &presence);
+        *ret_presence = (enum presence)presence.answer;
+        node->ask_peer_ms = node_now_ms() + ASK_PEER_MS;
+    }
+    buf_release(&address);
+    buf_release(&members);
+    buf_release(&ignored);
+    return is_answered;
+}
+
+static void refuse(const struct config *config, enum presence peer, struct buf *error)
+{
+    buf_printf(error, peer == PRESENCE_STRANGER
+                          ? "a node with another cluster.secret or cluster.name runs at "
+                          : "a node of the cluster runs at ");
+    config_print_peer(&config->network.peers.list[0], error);
+    buf_printf(error,
+               ", but with the index 0 and one entry in network.peers, this node would begin a "
+               "second store.\n" REPLACE ".\nFor a new node, run `sierradb cluster add` there, and "
+               "start this node as that says\n");
+}
+
 bool empty_node_turn(struct node *node, uint64_t now_ms)
 {
+    const struct config *config = node->config;
     const struct archive_report *archive = &node->archive;
-    const bool peers_have_logs = node->children[0].stats.netd.peers_have_logs;
     if (!node->meta->is_unborn || node->stop_ms != 0)
         return node->stop_ms == 0;
     /* archived may be waiting for the storage, so its silence doesn't count as a hang. */
     helper_on_report(node->helpers[HELPER_ARCHIVE]);
-    if ((archive->prefix == ARCHIVE_PREFIX_EMPTY || peers_have_logs) &&
-        (node->is_started || !has_download(node)) && now_ms >= node->meta_save_ms &&
-        save_meta(node)) {
+    struct first_start_facts facts = {.holding = HOLDS_NOTHING,
+                                      .archive = archive->prefix,
+                                      .peers_have_logs =
+                                          node->children[0].stats.netd.peers_have_logs};
+    if (node->is_started && first_start_asks_peer(config) && !config->cluster.bootstrap)
+        (void)ask_peer(node, &facts.only_peer);
+    const enum first_start verdict = first_start_decide(config, &facts);
+    if (verdict == START_JOIN || verdict == START_REFUSE)
+        life_reload(node, "the peer has answered");
+    if (verdict == START_BOOTSTRAP && (node->is_started || !has_download(node)) &&
+        now_ms >= node->meta_save_ms && save_meta(node)) {
         node->meta->is_unborn = node->is_started;
         if (node->is_started)
-            life_reload(node, peers_have_logs ? "another node has logs" : "the archive is empty");
+            life_reload(node,
+                        facts.peers_have_logs ? "another node has logs" : "the archive is empty");
         return true;
     }
-    const bool is_answered = archive->prefix != ARCHIVE_PREFIX_UNKNOWN || archive->error.len > 0;
+    const bool is_answered = config->archive.url[0] == '\0' ||
+                             archive->prefix != ARCHIVE_PREFIX_UNKNOWN || archive->error.len > 0;
     if (!node->is_started && !is_answered && now_ms - node->started_ms < FIRST_ANSWER_MS_MAX)
         return false;
     if (!node->is_started)
@@ -80,43 +162,71 @@ const char *empty_node_waits_for(const struct node *node)
 {
     if (node->archive.advice.len > 0)
         return (const char *)node->archive.advice.ptr;
-    return node->archive.prefix == ARCHIVE_PREFIX_USED
-               ? "this node is empty, but its archive isn't. It waits for a node with data, or for "
-                 "`sierradb archive restore`. A new store needs a new archive.url"
-               : "this node is empty, and begins no new store until it can list its archive";
+    if (node->archive.prefix == ARCHIVE_PREFIX_USED)
+        return "this node is empty, but its archive isn't. It waits for a node with data, or for "
+               "`sierradb archive restore`. A new store needs a new archive.url. " REPLACE;
+    return node->config->cluster.bootstrap
+               ? "this node is empty, and begins no new store until it can list its archive"
+               : "this node is empty, and waits for a node with data. A new store needs one start "
+                 "without cluster.bootstrap: false. " REPLACE;
 }
 
-/* --- Restored nodes --- */
+void empty_node_pack_note(const struct node *node, struct buf *notes)
+{
+    static const char text[] =
+        "after losing its directory, node 0 would begin a second store: set cluster.bootstrap to "
+        "false there, or archive.url on all nodes";
+    const struct config *config = node->config;
+    if (config->node.count == 1 && config->node.index == 0 && config->listed > 1 &&
+        config->cluster.bootstrap && config->archive.url[0] == '\0')
+        rec_pack_report_problem(notes, &(struct rec_report_problem){span_str(text)});
+}
 
-/* A generation is a store's identity since its last restore, and GENERATION_INITIAL that of one
- * that was never restored. `directory` is 0 unless this node has its own id in a membership list,
- * as after joining. */
+/* --- Following --- */
+
+/* A node that has joined learns its generation in its first session. */
 void empty_node_on_peers(struct node *node)
 {
     const struct rec_netd_state *peers = &node->children[0].stats.netd;
-    if (node->meta->generation != GENERATION_INITIAL || node->stop_ms != 0 ||
-        !peers->has_generation)
-        return;
-    if (!meta_has_generation(node->meta))
+    if (!meta_has_generation(node->meta) && node->stop_ms == 0 && peers->has_generation)
         meta_set_generation(node->meta, peers->generation);
-    else if (node->meta->directory == 0 && archive_is_empty(node) && node->config->node.count > 1)
-        follow(node, peers);
 }
 
-static void follow(struct node *node, const struct rec_netd_state *peers)
+/* The next start checks on the disk that no event has come meanwhile (files/restored.c). */
+void empty_node_on_refused(struct node *node, const struct msg_peer_hello *hello)
 {
+    const struct first_start_facts facts = {.holding = holding_of(node), .refused = hello};
+    if (node->stop_ms != 0 || first_start_decide(node->config, &facts) != START_FOLLOW)
+        return;
     const struct layout_path dir = layout_path(node->config->dir, DATADIR_RESTORED_DIR);
     struct buf error = {0};
     if (mkdir(dir.text, 0700) != 0 && errno != EEXIST)
         buf_printf(&error, "%s: %s\n", dir.text, strerror(errno));
     else if (access(layout_path(dir.text, "meta.json").text, F_OK) == 0 ||
-             meta_create_follower(node->config, dir.text, peers, &error) == ERR_OK)
-        life_reload(node, "another node was restored");
+             meta_create_follower(node->config, dir.text, hello, &error) == ERR_OK)
+        life_reload(node, hello->generation == GENERATION_INITIAL || hello->parent_generation != 0
+                              ? "another node has the store"
+                              : "another node was restored");
     if (error.len > 0)
         log_warn(&node->log, "meta.not_saved", "error=\"%.*s\"", (int)error.len - 1,
                  (char *)error.ptr);
     buf_release(&error);
 }
+
+/* `directory` is 0 unless the node has its own id in a list, as after joining. The children of a
+ * split may have events where the parents on this node have none. */
+static enum holding holding_of(const struct node *node)
+{
+    const struct meta *meta = node->meta;
+    if (meta->is_unborn)
+        return HOLDS_NOTHING;
+    if (meta->generation != GENERATION_INITIAL || meta->directory != 0 ||
+        meta->split.next_generation != GENERATION_NONE || !archive_is_empty(node))
+        return HOLDS_DATA;
+    return meta->listed || meta_had_logs(meta) ? HOLDS_NO_EVENT : HOLDS_NO_LOG;
+}
+
+/* --- Restores --- */
 
 static bool knows_all_buckets(const struct node *node)
 {
@@ -160,6 +270,7 @@ static void answer_as_empty(struct node *node, const struct msg_reload_req *requ
                                      .interval_ms = config->archive.interval_ms,
                                      .is_waiting = node->meta->is_unborn};
     const bool is_single = config->node.count == 1;
+    node->ask_peer_ms = node_now_ms() + RESTORE_QUIET_MS;
     /* The operator may have copied the secret into the directory since the start. */
     if (request->roll_call != 0 && is_single)
         (void)!password_prepare_secret(node->config, false, &hindrance);

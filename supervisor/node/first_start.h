@@ -35,7 +35,7 @@ enum first_start {
     START_CLEAR,  /* The directory is emptied, and the decision is made again. */
     START_JOIN,   /* The node asks the cluster of network.peers to admit it. */
     START_FOLLOW, /* The node takes the refused hello's id, generation and bucket count. It gets a
-                   * list, and so begins no bucket, unless that generation is the initial one. */
+                   * list, and so begins no bucket, if the peer has one or a later generation. */
     START_REFUSE, /* The node exits with 1. */
     START_WAIT,   /* The node runs no bucket, and writes no meta.json. */
     START_BOOTSTRAP, /* The node writes meta.json. In a cluster, Raft then decides whether each

@@ -135,6 +135,8 @@ struct node {
     struct datadir *datadir;
     struct meta *meta;
     uint64_t meta_save_ms; /* not before: the last try failed */
+    uint64_t ask_peer_ms;  /* an empty node's next roll call of its only peer */
+    bool joins;            /* the directory is empty, and the cluster must admit the node */
     bool claim_untold;     /* netd doesn't know the directory's number yet */
     struct program netd, bucketd;
     int open_config_fd;           /* without secrets: those are netd's alone */
@@ -235,11 +237,18 @@ void archive_next_answer(struct node *node, const struct msg_archive_req *reques
 bool archive_next_is_awaited(const struct node *node);
 
 /* --- empty_node.c --- */
-/* Decides what becomes of an empty node. True: its processes may start, with their buckets unless
- * it is still unborn. */
+/* Takes the first decision for an empty directory, and sets node->meta unless node->joins. It may
+ * run the event loop for a roll call, so call it before anything else is started. */
+enum err empty_node_open(struct node *node, struct buf *error) MUST_CHECK;
+/* Decides what becomes of an unborn node. True: the node's processes may start, with their buckets
+ * unless it is still unborn. */
 bool empty_node_turn(struct node *node, uint64_t now_ms);
-/* netd may have heard of a restored node. */
+/* netd has sent its state. */
 void empty_node_on_peers(struct node *node);
+/* netd has refused a peer's hello for its settings. */
+void empty_node_on_refused(struct node *node, const struct msg_peer_hello *hello);
+/* Warns if nothing would keep this node from bootstrapping beside its cluster. */
+void empty_node_pack_note(const struct node *node, struct buf *notes);
 /* Why an unborn node isn't ready; it names nothing that is private. */
 const char *empty_node_waits_for(const struct node *node);
 void empty_node_answer_reload(struct node *node, const struct msg_reload_req *request,

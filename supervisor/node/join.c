@@ -72,7 +72,9 @@ static struct msg_join_req make_request(const struct config *config)
         .node_count = given(config, "node", config->node.count),
         .bucket_count = given(config, "bucket", config->bucket.count),
         .partition_count = given(config, "partition", config->partition.count),
-        .replication_factor = config->replication.factor,
+        .replication_factor = config_where_of(config, "replication", "factor") != NULL
+                                  ? config->replication.factor
+                                  : 0,
         .zone = span_str(config->node.zone),
         .preferred = config_is_preferred(config),
     };

@@ -38,24 +38,15 @@ static enum err complete(const struct meta *meta, struct config *config, struct 
 static enum err compare(struct meta *meta, const struct config *config, struct buf *error);
 static enum err compare_cluster(struct meta *meta, const struct config *config, struct buf *error);
 
-enum err meta_open(struct config *config, struct meta **ret_meta, struct buf *error)
+struct meta *meta_new(const struct config *config)
 {
-    struct meta *meta;
-    enum err err = meta_open_existing(config, ret_meta, error);
-    if (err != ERR_NOTFOUND || config_joins(config))
-        return err;
-    meta = calloc(1, sizeof *meta);
+    struct meta *meta = calloc(1, sizeof *meta);
+    struct buf error = {0};
     ASSERT(meta != NULL);
     create_meta(meta, config);
-    err = take_content(meta, "meta.json", error);
-    meta->is_unborn = config->archive.url[0] != '\0';
-    if (err == ERR_OK && !meta->is_unborn)
-        err = meta_save(meta, error);
-    if (err == ERR_OK)
-        *ret_meta = meta;
-    else
-        meta_close(meta);
-    return err;
+    ASSERT(take_content(meta, "meta.json", &error) == ERR_OK); /* config_finish has checked it */
+    meta->is_unborn = true;
+    return meta;
 }
 
 enum err meta_open_existing(struct config *config, struct meta **ret_meta, struct buf *error)
@@ -75,8 +66,10 @@ enum err meta_open_existing(struct config *config, struct meta **ret_meta, struc
         return err;
     if (meta->listed)
         err = complete(meta, config, error);
-    if (json_is_true(json_object_get(meta->json, "was_split")))
-        config->bucket.count = (uint32_t)max_u64(config->bucket.count, meta->bucket_count);
+    const bool is_outgrown = json_is_true(json_object_get(meta->json, "was_split")) &&
+                             config->bucket.count < meta->bucket_count;
+    if (is_outgrown || config_where_of(config, "bucket", "count") == NULL)
+        config->bucket.count = meta->bucket_count;
     if (err == ERR_OK)
         err = compare(meta, config, error);
     if (err == ERR_OK)
@@ -114,17 +107,23 @@ enum err meta_create_joined(const struct config *config, uint64_t directory,
 }
 
 enum err meta_create_follower(const struct config *config, const char *dir,
-                              const struct rec_netd_state *restored, struct buf *error)
+                              const struct msg_peer_hello *peer, struct buf *error)
 {
     struct config born = *config;
-    born.bucket.count = (uint32_t)max_u64(config->bucket.count, restored->bucket_count);
+    born.bucket.count = (uint32_t)peer->bucket_count;
     struct meta *meta = calloc(1, sizeof *meta);
     ASSERT(meta != NULL);
     create_meta(meta, &born);
-    set_cluster_id(meta, &restored->log_id);
-    meta_set_generation(meta, restored->generation);
-    if (born.bucket.count > config->bucket.count)
-        meta_allow_lower_count(meta);
+    if (peer->generation != GENERATION_INITIAL) {
+        set_cluster_id(meta, &peer->log_id);
+        meta_set_generation(meta, peer->generation);
+        if (born.bucket.count > config->bucket.count || peer->format >= DATA_FORMAT_SPLIT)
+            meta_allow_lower_count(meta);
+    }
+    if (peer->listed != 0) {
+        roster_add_birth(&meta->roster, config, DATA_FORMAT_GROWTH);
+        meta_on_roster(meta);
+    }
     meta->dir = dir;
     const enum err err = meta_save(meta, error);
     meta_close(meta);
@@ -277,10 +276,24 @@ void meta_make_member(struct meta *meta, const struct config *config)
     json_object_set_new(meta->json, "replication",
                         json_pack("{s:I}", "factor", (json_int_t)config->replication.factor));
     set_cluster_name(meta, config);
-    if (config->node.count > 1)
+    if (config->node.count > 1 && meta->generation != GENERATION_INITIAL)
         roster_add_birth(&meta->roster, config, meta->format);
     meta->roster.is_even |= meta->roster.count > 0 && meta->format >= DATA_FORMAT_EVEN;
     meta_on_roster(meta);
+}
+
+bool meta_is_provisional(const struct meta *meta)
+{
+    return json_is_true(json_object_get(meta->json, "provisional")) && !meta->listed &&
+           meta->generation == GENERATION_INITIAL && !split_has_plan(&meta->split);
+}
+
+void meta_set_provisional(struct meta *meta, bool is_provisional)
+{
+    if (is_provisional)
+        json_object_set_new(meta->json, "provisional", json_true());
+    else
+        meta->unsaved |= json_object_del(meta->json, "provisional") == 0;
 }
 
 void meta_allow_lower_count(struct meta *meta)
@@ -501,7 +514,6 @@ static enum err complete(const struct meta *meta, struct config *config, struct 
         const char *section, *name;
         uint32_t *configured, here;
     } numbers[] = {
-        {"bucket", "count", &config->bucket.count, meta->bucket_count},
         {"partition", "count", &config->partition.count, meta->partition_count},
         {"node", "count", &config->node.count, meta->node_count},
         {"node", "index", &config->node.index, meta->node_index},
@@ -562,7 +574,7 @@ static enum err compare_cluster(struct meta *meta, const struct config *config, 
         meta->unsaved = true;
     }
     /* The id of a restored cluster may be that of a store that began as a single node. */
-    if (single || meta->generation != GENERATION_INITIAL
+    if (single || meta->generation != GENERATION_INITIAL || !meta_has_generation(meta)
             ? name == NULL || strcmp(name, config->cluster.name) == 0
             : uuid_equal(&configured, &meta->cluster_id))
         return ERR_OK;

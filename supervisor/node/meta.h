@@ -17,7 +17,7 @@ struct meta {
     struct roster roster; /* empty: the cluster is as it was born */
     uint64_t directory;   /* this one's number, if the node has joined; else 0 */
     uint64_t generation;  /* common/generation.h */
-    bool is_unborn;       /* the file isn't written until the archive is known to be empty */
+    bool is_unborn;       /* the file isn't written yet: see empty_node.c */
     bool listed;          /* the file has a list */
     bool unsaved;         /* something has changed since it was written */
     bool is_superseded;   /* the file has switched, and meta_save leaves it so */
@@ -26,17 +26,16 @@ struct meta {
     struct buf packed_plan, saved_plan;
 };
 
-/* Creates the file on a fresh directory, but see is_unborn; else compares it with the
- * configuration, which must outlive *ret_meta. ERR_CONFIG: they contradict each other; *error names
- * both. ERR_CORRUPT: the file can't be read, or is missing where there is data. Needs the lock.
- * With a list of nodes, keys that aren't given are taken from the file, and after a split so is a
- * bucket.count that is too low. ERR_NOTFOUND: the directory is fresh, and the node has to join
- * first. */
-enum err meta_open(struct config *config, struct meta **ret_meta, struct buf *error) MUST_CHECK;
-/* The same, but it writes nothing and needs no lock. ERR_NOTFOUND: the directory is fresh. */
+/* Returns the unborn description of a store with these settings, which meta_save writes. */
+struct meta *meta_new(const struct config *config);
+/* Reads the file, and compares it with the configuration, which must outlive *ret_meta. It writes
+ * nothing and needs no lock. An unset bucket.count is taken from the file, and so is one that a
+ * split has outgrown. With a list of nodes, so are the other unset keys. ERR_NOTFOUND: the
+ * directory is empty. ERR_CONFIG: the two contradict each other; *error names both. ERR_CORRUPT:
+ * the file can't be read, or is missing where there is data. */
 enum err meta_open_existing(struct config *config, struct meta **ret_meta,
                             struct buf *error) MUST_CHECK;
-/* Creates the file of a node that the cluster has taken in. meta_open follows. */
+/* Creates the file of a node that the cluster has taken in. meta_open_existing follows. */
 enum err meta_create_joined(const struct config *config, uint64_t directory,
                             const struct msg_join_reply *reply, struct buf *error) MUST_CHECK;
 /* Reads and checks the file; `dir` must outlive *ret_meta. ERR_NOTFOUND: there is none. ERR_CONFIG:
@@ -64,11 +63,15 @@ void meta_raise_format(struct meta *meta, uint64_t format);
 bool meta_has_generation(const struct meta *meta);
 void meta_set_generation(struct meta *meta, uint64_t generation);
 /* Makes the file of a restored single node that of the node which the configuration describes. In a
- * cluster it gets a list of nodes, so that no bucket begins a new log. */
+ * cluster of a later generation it gets a list of nodes, so that no bucket begins a new log. */
 void meta_make_member(struct meta *meta, const struct config *config);
-/* Creates such a file in `dir` for a node that has nothing of the restored store yet. */
+/* Creates such a file in `dir` for a node that has nothing of this peer's store yet. It gets a
+ * list also if the peer has one. */
 enum err meta_create_follower(const struct config *config, const char *dir,
-                              const struct rec_netd_state *restored, struct buf *error) MUST_CHECK;
+                              const struct msg_peer_hello *peer, struct buf *error) MUST_CHECK;
+/* The file has the mark of first_start.h, and the store was never restored, split or listed. */
+bool meta_is_provisional(const struct meta *meta);
+void meta_set_provisional(struct meta *meta, bool is_provisional);
 /* The store has been split, so settings with a lower bucket.count stay valid. */
 void meta_allow_lower_count(struct meta *meta);
 /* Replaces the whole file durably. */

@@ -19,11 +19,11 @@
 #include "common/sandbox.h"
 #include "supervisor/node/allowance.h"
 #include "proto/roster_records.h"
+#include "supervisor/node/first_start.h"
 #include "supervisor/node/internal.h"
 #include "supervisor/node/notify.h"
 #include "supervisor/node/original.h"
 #include "supervisor/node/password.h"
-#include "supervisor/node/roll_call.h"
 #include "supervisor/node/swap.h"
 
 #define STATS_MS 1000
@@ -112,8 +112,6 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
     }
     enum err err = datadir_open(node->config, &node->datadir, error);
     if (err == ERR_OK)
-        err = roll_call_check_peer(node, error);
-    if (err == ERR_OK)
         err = open_meta(node, error);
     if (err == ERR_OK) /* meta.json may have raised bucket.count */
         err = datadir_check_run_dir(config, error);
@@ -146,19 +144,22 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
 static enum err open_meta(struct node *node, struct buf *error)
 {
     struct config *config = node->config;
-    enum err err = meta_open(config, &node->meta, error);
-    bool joins = err == ERR_NOTFOUND;
-    if (err != ERR_OK && !joins)
+    enum err err = meta_open_existing(config, &node->meta, error);
+    if (err == ERR_OK && !first_start_is_provisional(config))
+        meta_set_provisional(node->meta, false); /* it was kept, and may now fill an archive */
+    if (err == ERR_NOTFOUND)
+        err = empty_node_open(node, error);
+    if (err != ERR_OK)
         return err;
-    if ((joins || config->listed > 0) && config->bucket.ids_count > 0) {
+    if ((node->joins || config->listed > 0) && config->bucket.ids_count > 0) {
         buf_printf(error, "bucket.ids: expected all in a cluster: leave the key out\n");
         return ERR_CONFIG;
     }
     err = ports_listen(config, &node->launch.kept, &node->ports, error);
-    if (err == ERR_OK && joins)
+    if (err == ERR_OK && node->joins)
         err = join_cluster(node, error);
-    if (err == ERR_OK && joins)
-        err = meta_open(config, &node->meta, error);
+    if (err == ERR_OK && node->joins)
+        err = meta_open_existing(config, &node->meta, error);
     if (err == ERR_OK && config->listed > 0)
         err = password_prepare_secret(config, false, error);
     return err;
@@ -422,6 +423,8 @@ static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
         requests_on_position(child->node, &msg->u.position_reply);
     else if ((msg->tag == TAG_nodes || msg->tag == TAG_hold) && child->number == 0)
         grow_on_message(child->node, msg);
+    else if (msg->tag == TAG_peer_hello && child->number == 0)
+        empty_node_on_refused(child->node, &msg->u.peer_hello);
     else if (msg->tag == TAG_cut_wanted && child->number == 0)
         archive_stop_on_wanted(child->node, msg->u.cut_wanted.position);
     else if (msg->tag == TAG_split_plan && child->number == 0)

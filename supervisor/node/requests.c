@@ -364,6 +364,7 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
     struct buf answer = {0}, problems = {0}, note = {0}, notes = {0};
     buf_append_span(&notes, report->notes);
     password_pack_notes(config, report->nodes, &notes);
+    empty_node_pack_note(node, &notes);
     reply.notes = buf_span(&notes);
     archive_on_cluster(node, &reply);
     split_on_cluster(node, report);

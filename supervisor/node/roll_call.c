@@ -13,10 +13,6 @@
 #include <unistd.h>
 
 #include "common/assert.h"
-#include "common/config_keys.h"
-#include "common/layout.h"
-#include "proto/archive.h"
-#include "supervisor/node/password.h"
 
 struct roll_call {
     uint64_t id;
@@ -42,41 +38,6 @@ bool roll_call_poll(struct node *node, const struct msg_reload_req *request,
         return false;
     *ret_presences = buf_span(&call->presences);
     return true;
-}
-
-/* Any other index with one peer joins that peer's cluster. Index 0 doesn't, because the peer is
- * usually the node itself, under a name that only the network can resolve. */
-enum err roll_call_check_peer(struct node *node, struct buf *error)
-{
-    const struct config *config = node->config;
-    if (config->network.peers.count != 1 || config->node.index != 0 ||
-        access(layout_path(config->dir, "meta.json").text, F_OK) == 0)
-        return ERR_OK;
-    struct buf ignored = {0}; /* Without a secret, no node answers the call. */
-    (void)!password_prepare_secret(node->config, false, &ignored);
-    buf_release(&ignored);
-    struct buf address = {0};
-    struct buf members = {0};
-    struct span presences = {0};
-    struct rec_presence presence;
-    config_print_peer(&config->network.peers.list[0], &address);
-    rec_pack_node_entry(&members, &(struct rec_node_entry){.address = buf_span(&address)});
-    const struct msg_reload_req request = {.roll_call = 1, .members = buf_span(&members)};
-    while (!roll_call_poll(node, &request, &presences))
-        uv_run(&node->loop, UV_RUN_DEFAULT);
-    /* A member without events counts, too. It may hold no replica, or have just received one. */
-    const bool runs =
-        rec_next_presence(&presences, &presence) == ERR_OK &&
-        (presence.answer == PRESENCE_RUNS || presence.answer == PRESENCE_EMPTY_MEMBER);
-    if (runs)
-        buf_printf(error,
-                   "a node of the cluster runs at %.*s, but with the index 0 and one entry in "
-                   "network.peers, this node would begin a second store. Run `sierradb cluster "
-                   "add` there, and start this node as that says\n",
-                   (int)address.len, (const char *)address.ptr);
-    buf_release(&address);
-    buf_release(&members);
-    return runs ? ERR_CONFIG : ERR_OK;
 }
 
 /* Starts the roll call's netd. A failure leaves no presences, which the command notices. */

@@ -11,7 +11,3 @@
  * at the addresses, and is valid until the next call. */
 bool roll_call_poll(struct node *node, const struct msg_reload_req *request,
                     struct span *ret_presences);
-/* Returns ERR_CONFIG if this empty node would bootstrap a store of its own, although its only peer
- * is a member of a cluster. It may run the node's event loop for a roll call, so call it before
- * anything else is started. */
-enum err roll_call_check_peer(struct node *node, struct buf *error) MUST_CHECK;

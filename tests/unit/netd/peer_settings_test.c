@@ -71,8 +71,7 @@ START_TEST(an_old_program_is_told_what_to_do)
 }
 END_TEST
 
-/* Only a node that tells no generation fits both. peer_settings_are_restored is true for a node of
- * the initial generation, 0, that meets a restored store into which it would fit. */
+/* Only a node that tells no generation fits both. */
 START_TEST(a_restored_store_is_another_one)
 {
     struct peer_settings old = usual;
@@ -81,11 +80,8 @@ START_TEST(a_restored_store_is_another_one)
     restored.generation = 1ULL << 54U;
     ck_assert(peer_settings_agree(&restored, &restored) && peer_settings_agree(&usual, &restored));
     ck_assert(!peer_settings_agree(&old, &restored) && !peer_settings_agree(&restored, &old));
-    ck_assert(peer_settings_are_restored(&old, &restored));
-    ck_assert(!peer_settings_are_restored(&restored, &old));
     old.generation = restored.generation + 1;
-    ck_assert(!peer_settings_agree(&old, &restored) &&
-              !peer_settings_are_restored(&old, &restored));
+    ck_assert(!peer_settings_agree(&old, &restored));
 }
 END_TEST
 
@@ -100,20 +96,6 @@ static struct peer_settings split_store(void)
     split.parent_generation = 8 + 1;
     return split;
 }
-
-/* A restored store keeps the id of its source, so a new node may have another. A node with the same
- * id follows the split as such. */
-START_TEST(a_new_node_fits_a_store_that_was_restored_and_then_split)
-{
-    const struct peer_settings split = split_store();
-    struct peer_settings new = usual;
-    new.knows = split.knows;
-    new.log_id = (struct uuid){{2}};
-    ck_assert(peer_settings_are_restored(&new, &split));
-    new.log_id = split.log_id;
-    ck_assert(!peer_settings_are_restored(&new, &split));
-}
-END_TEST
 
 #define MISSED                                                                                     \
     ": the one with fewer has missed the start of a split, or is another store. Once its data "    \
@@ -149,7 +131,6 @@ int main(void)
     tcase_add_test(tcase, numbers_that_differ_are_named);
     tcase_add_test(tcase, an_old_program_is_told_what_to_do);
     tcase_add_test(tcase, a_restored_store_is_another_one);
-    tcase_add_test(tcase, a_new_node_fits_a_store_that_was_restored_and_then_split);
     tcase_add_test(tcase, a_node_that_has_missed_the_start_of_a_split_must_join_anew);
     return run_case(tcase);
 }

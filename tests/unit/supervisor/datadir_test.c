@@ -373,7 +373,12 @@ static void open_meta(const char *more, enum err expected, struct uuid *ret_id)
     mkdir(config.dir, 0755);
     buf_clear(&error, 0);
     struct meta *meta;
-    ck_assert_int_eq(meta_open(&config, &meta, &error), expected);
+    enum err err = meta_open_existing(&config, &meta, &error);
+    if (err == ERR_NOTFOUND) {
+        meta = meta_new(&config);
+        err = meta_save(meta, &error);
+    }
+    ck_assert_int_eq(err, expected);
     if (expected == ERR_OK) {
         *ret_id = meta->cluster_id;
         meta_close(meta);
@@ -441,7 +446,7 @@ static unsigned had_logs(void)
 {
     struct meta *meta;
     unsigned logs = 0;
-    ck_assert_int_eq(meta_open(&config, &meta, &error), ERR_OK);
+    ck_assert_int_eq(meta_open_existing(&config, &meta, &error), ERR_OK);
     for (uint32_t bucket = 0; bucket < 4; bucket++)
         logs |= (unsigned)meta_had_log(meta, bucket) << bucket;
     meta_close(meta);
@@ -454,7 +459,7 @@ START_TEST(meta_remembers_logs)
     struct meta *meta;
     open_meta("", ERR_OK, &id);
     ck_assert_uint_eq(had_logs(), 0);
-    ck_assert_int_eq(meta_open(&config, &meta, &error), ERR_OK);
+    ck_assert_int_eq(meta_open_existing(&config, &meta, &error), ERR_OK);
     meta_add_log(meta, 2);
     ck_assert(meta->unsaved);
     ck_assert_uint_eq(had_logs(), 0);
@@ -474,7 +479,7 @@ START_TEST(meta_says_which_format_may_be_there)
     struct uuid id;
     struct meta *meta;
     open_meta("", ERR_OK, &id);
-    ck_assert_int_eq(meta_open(&config, &meta, &error), ERR_OK);
+    ck_assert_int_eq(meta_open_existing(&config, &meta, &error), ERR_OK);
     ck_assert_uint_eq(meta->format, 1);
     meta_raise_format(meta, 2);
     ck_assert(meta->unsaved);
@@ -484,7 +489,7 @@ START_TEST(meta_says_which_format_may_be_there)
     meta_raise_format(meta, 1); /* never back */
     ck_assert_int_eq(meta_save(meta, &error), ERR_OK);
     meta_close(meta);
-    ck_assert_int_eq(meta_open(&config, &meta, &error), ERR_OK);
+    ck_assert_int_eq(meta_open_existing(&config, &meta, &error), ERR_OK);
     ck_assert_uint_eq(meta->format, 2);
     json_object_set_new(meta->json, "format", json_integer(99));
     json_object_set_new(meta->json, "version", json_string("7.0.0"));

@@ -83,7 +83,11 @@ static enum err start(unsigned bucket_count, const char *more)
                    more);
     ck_assert_int_eq(config_parse(&config, span_str(text), "test", &error), ERR_OK);
     ck_assert_int_eq(config_finish(&config, &error), ERR_OK);
-    return meta_open(&config, &meta, &error);
+    const enum err err = meta_open_existing(&config, &meta, &error);
+    if (err != ERR_NOTFOUND)
+        return err;
+    meta = meta_new(&config);
+    return meta_save(meta, &error);
 }
 
 static void setup(void)
