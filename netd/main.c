@@ -6,10 +6,9 @@
 #include "common/priority.h"
 #include "common/sandbox.h"
 #include "netd/commands/status.h"
+#include "netd/joiner.h"
 #include "netd/loop.h"
-#include "netd/peers/join.h"
 #include "netd/peers/roll_call.h"
-#include "netd/peers/waiting.h"
 
 struct daemon {
     struct netd_loop running;
@@ -75,18 +74,13 @@ static void on_stats(void *ctx, struct buf *out, struct buf *state)
     buf_printf(out, "certificate_expiry_s %lu\n", running->sockets.tls.expires_s);
 }
 
-/* The supervisor starts this program for a join or a roll call alone, so that it needn't talk to
- * the network. The answer goes to descriptor 0, a file in memory. */
-_Noreturn static void run_task(const struct daemon *daemon, const struct msg *request)
+/* The supervisor starts this program for a roll call alone, so that it needn't talk to the network.
+ * The answer goes to descriptor 0, a file in memory. */
+_Noreturn static void call_roll(const struct daemon *daemon, struct span members)
 {
     struct buf reply = {0};
     sandbox_enter_netd(&daemon->config, &daemon->log);
-    if (request->tag == TAG_join_req) {
-        waiting_begin(&daemon->config);
-        join_ask(&daemon->config, &daemon->log, request->u.join_req, &reply);
-    } else {
-        roll_call_ask(&daemon->config, request->u.reload_req.members, &reply);
-    }
+    roll_call_ask(&daemon->config, members, &reply);
     _exit(write(STDIN_FILENO, reply.ptr, reply.len) == (ssize_t)reply.len ? 0 : 1);
 }
 
@@ -97,9 +91,11 @@ int main(int argc, char **argv)
     child_init(argc, argv, "netd", &daemon->args, &daemon->config, &daemon->log);
     struct span attached = buf_span(&daemon->args.attached);
     struct msg msg;
-    if (attached.len > 0 && msg_unpack(&attached, &msg) == ERR_OK &&
-        (msg.tag == TAG_join_req || msg.tag == TAG_reload_req))
-        run_task(daemon, &msg);
+    const bool has_task = attached.len > 0 && msg_unpack(&attached, &msg) == ERR_OK;
+    if (has_task && msg.tag == TAG_reload_req)
+        call_roll(daemon, msg.u.reload_req.members);
+    struct joiner *joiner =
+        has_task && msg.tag == TAG_join_req ? joiner_new(&daemon->config, &msg.u.join_req) : NULL;
     priority_prompt();
     sandbox_deny_io_uring();
     int error = uv_loop_init(&daemon->loop);
@@ -110,7 +106,7 @@ int main(int argc, char **argv)
         return 1;
     int fd = daemon->args.config_fd + 1;
     netd_map_shelves(&running->netd, fd, daemon->args.shelves);
-    clients_listen(&running->netd.clients, fd + (int)daemon->args.shelves, daemon->args.ports);
+    fd += (int)daemon->args.shelves;
     struct child_callbacks callbacks = {
         .ctx = &running->netd,
         .on_link_listen = on_link_listen,
@@ -136,6 +132,10 @@ int main(int argc, char **argv)
         log_error(&daemon->log, "start.failed", "error=%s", err_name(err));
         return 1;
     }
+    if (joiner != NULL)
+        joiner_start(joiner, running, fd, daemon->args.ports);
+    else
+        clients_listen(&running->netd.clients, fd, daemon->args.ports);
     child_ready(running->child, 0);
     uv_run(&daemon->loop, UV_RUN_DEFAULT);
     return 0;

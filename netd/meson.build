@@ -70,7 +70,7 @@ peers_lib = static_library('peers', 'env/posix.c',
   'peers/roll_call.c', 'peers/waiting.c',
   include_directories: root, dependencies: [uv, xxhash, ssl],
   link_with: [netd_core_lib, proto_lib, common_lib])
-netd_lib = static_library('netd', 'loop.c', 'shelves.c',
+netd_lib = static_library('netd', 'joiner.c', 'loop.c', 'shelves.c',
   'clients/accounts_file.c', 'clients/connection.c', 'clients/listener.c', 'clients/opening.c', 'clients/senders.c',
   'clients/sockets.c', 'routing/links.c', 'tls/server.c',
   include_directories: root, dependencies: [uv, ssl],

@@ -63,6 +63,7 @@ void clients_listen(struct clients *clients, int fd, unsigned count)
         ASSERT(error == 0);
         listener->poll.data = clients;
     }
+    sockets->accepting = false;
     clients_resume_accept(clients);
 }
 

@@ -1,9 +1,9 @@
-/* Asks the nodes of network.peers to admit this node to their cluster, with blocking sockets.
+/* Asks other nodes to admit this node to their cluster, with blocking sockets.
  *
- * A round tries each address in turn, with the present secret and then the old one. Each try is one
- * TLS connection that carries one join_req and its join_reply. Rounds repeat until a node gives a
- * final reply, which admits or refuses, or until every address denies the handshake. An unreachable
- * node and a reply that says "again" only prolong the wait.
+ * join_ask tries each address in turn, with the present secret and then the old one. Each try is
+ * one TLS connection that carries one join_req and its join_reply. The result is final if a node
+ * admits or refuses, or if every address denies the handshake. An unreachable node and a reply that
+ * says "again" decide nothing.
  *
  * join_probe makes the same exchange with a request that admits nobody, to learn who is there. */
 #include "netd/peers/join.h"
@@ -14,16 +14,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "common/config_keys.h"
 #include "common/roster.h"
 
 #define WAIT_S     3 /* the timeout of a connection, and of each reply on it */
-#define PAUSE_US   250000U
-#define LOG_ROUNDS 40U /* the same reason is logged again after so many rounds */
 #define READ_BYTES 16384U
-
-#define ADVICE                                                                                     \
-    " explanation=\"no node of network.peers answers. If they were removed or have moved, "        \
-    "restart this node with the --peers that `sierradb cluster add` prints on any running node\""
 
 enum outcome {
     DECIDED,
@@ -37,36 +32,38 @@ struct asking {
     struct msg_join_req request;
     struct buf in; /* the reply, after its length */
     struct buf why;
-    bool is_answered;    /* a node of the cluster has replied in this round */
+    bool is_answered;    /* a node of the cluster has replied */
     uint64_t empty_node; /* the field of that name in the last reply */
     bool is_member;      /* The last reply had a bucket_count, which no waiting node sends. */
 };
 
-static enum outcome ask_all(struct asking *asking);
+static enum outcome ask_all(struct asking *asking, const struct config_peers *peers,
+                            enum outcome all);
 static enum outcome ask(struct asking *asking, const struct config_peer *peer, unsigned secret);
 static int connect_to(const struct config_peer *peer, struct buf *why);
 static enum outcome talk(struct asking *asking, int fd, struct peer_tls *tls);
 static void seal_request(const struct asking *asking, struct peer_tls *tls, struct buf *out);
 static enum outcome judge(struct asking *asking);
 
-void join_ask(const struct config *config, const struct log *log, struct msg_join_req request,
-              struct buf *reply)
+bool join_ask(const struct config *config, struct peer_tls_keys *keys, struct msg_join_req request,
+              const char *caller, struct buf *reply)
 {
-    struct asking asking = {.config = config, .keys = join_keys(config), .request = request};
-    enum outcome outcome;
-    for (unsigned round = 0; (outcome = ask_all(&asking)) == WAITS; round++) {
-        if (round % LOG_ROUNDS == 0)
-            log_warn(log, "cluster.join_waits", "reason=\"%.*s\"%s", (int)asking.why.len,
-                     (char *)asking.why.ptr, asking.is_answered ? "" : ADVICE);
-        usleep(PAUSE_US);
-    }
+    struct asking asking = {.config = config, .keys = keys, .request = request};
+    struct config_peers callers = {0};
+    struct buf ignored = {0};
+    enum outcome outcome = ask_all(&asking, &config->network.peers, DENIED);
+    if (config_parse_peers(caller, &callers, &ignored))
+        outcome = ask_all(&asking, &callers, outcome);
     if (outcome == DECIDED)
         buf_append(reply, asking.in.ptr + JOIN_LENGTH_BYTES, asking.in.len - JOIN_LENGTH_BYTES);
     else
-        msg_pack_join_reply(reply, &(struct msg_join_reply){.refusal = buf_span(&asking.why)});
-    peer_tls_keys_free(asking.keys);
+        msg_pack_join_reply(reply, &(struct msg_join_reply){.refusal = buf_span(&asking.why),
+                                                            .again = outcome == WAITS});
+    config_release_peers(&callers);
+    buf_release(&ignored);
     buf_release(&asking.in);
     buf_release(&asking.why);
+    return asking.is_answered;
 }
 
 /* Finds out who is at an address. An older program refuses the request, which also proves that it
@@ -104,18 +101,16 @@ struct peer_tls_keys *join_keys(const struct config *config)
     return keys;
 }
 
-/* Makes one round. Returns DENIED only if all addresses have denied the handshake. */
-static enum outcome ask_all(struct asking *asking)
+/* `all` is the outcome so far. It stays DENIED only if all addresses deny the handshake. */
+static enum outcome ask_all(struct asking *asking, const struct config_peers *peers,
+                            enum outcome all)
 {
-    const struct config_peers *peers = &asking->config->network.peers;
-    enum outcome all = DENIED;
-    asking->why.len = 0;
-    asking->is_answered = false;
     for (unsigned i = 0; i < peers->count && all != DECIDED; i++) {
         struct buf name = {0};
         config_print_peer(&peers->list[i], &name);
         asking->request.reached = span_of(name.ptr, name.len < ROSTER_ADDRESS_LEN ? name.len : 0);
-        buf_printf(&asking->why, "%s%.*s: ", i > 0 ? "; " : "", (int)name.len, (char *)name.ptr);
+        buf_printf(&asking->why, "%s%.*s: ", asking->why.len > 0 ? "; " : "", (int)name.len,
+                   (char *)name.ptr);
         enum outcome outcome = DENIED;
         for (unsigned k = 0; outcome == DENIED && k < peer_tls_secrets(asking->keys); k++)
             outcome = ask(asking, &peers->list[i], k);

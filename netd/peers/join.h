@@ -1,6 +1,6 @@
-/* A new node's side of a join. It asks the nodes of network.peers in turn, each on a connection of
- * its own: TLS with the identity PEER_ANY (netd/peers/tls.h), one frame with join_req, and back
- * comes join_reply behind its length. It blocks, because the process has nothing else to do. */
+/* A new node's side of a join. It asks nodes in turn, each on a connection of its own: TLS with the
+ * identity PEER_ANY (netd/peers/tls.h), one frame with join_req, and back comes join_reply behind
+ * its length. The calls block. */
 #pragma once
 
 #include "common/config.h"
@@ -9,10 +9,12 @@
 
 #define JOIN_LENGTH_BYTES 4U
 
-/* Appends the packed join_reply that decides: this node is in the list, or is refused for a reason
- * that won't end by itself. Until there is one it tries again, and logs why. */
-void join_ask(const struct config *config, const struct log *log, struct msg_join_req request,
-              struct buf *reply);
+/* Asks each node of network.peers, and then the one at `caller` unless that is empty, until one
+ * admits this node or refuses it for good. Appends that packed join_reply. If none does, the reply
+ * has `again`, and its refusal says what each address has answered. Returns whether any node has
+ * replied. */
+bool join_ask(const struct config *config, struct peer_tls_keys *keys, struct msg_join_req request,
+              const char *caller, struct buf *reply);
 /* Asks once who is at this address, with a request that no version takes for a join. It writes
  * *ret_node only for PRESENCE_WAITS and PRESENCE_EMPTY_MEMBER. */
 enum presence join_probe(const struct config *config, const struct config_peer *peer,

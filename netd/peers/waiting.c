@@ -1,18 +1,18 @@
-/* While an empty node waits to join a cluster, a thread answers on its cluster port that it is
- * empty too. So `sierradb archive restore` can tell a member that has lost its data from one that
- * can't be reached. If the port can't be bound, the node stays silent.
+/* Answers on the cluster port while an empty node waits to join (waiting.h).
  *
- * The thread serves one TLS connection at a time, each for a bounded time. Every join_req gets the
- * same join_reply, and a node that dials for a session gets nothing. */
+ * A thread serves one TLS connection at a time, each for a bounded time, and reads only its first
+ * frame. A join_req gets the reply that this node is empty too. A hello gets nothing, but its
+ * sender becomes the caller if it has a membership list. The handshake has proved by then that the
+ * sender has the secret, and that it means this node's index. */
 #include "netd/peers/waiting.h"
 
 #include <poll.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/address.h"
 #include "common/assert.h"
 #include "common/clock.h"
 #include "netd/peers/join.h"
@@ -27,44 +27,68 @@ struct waiting {
     int fd;
     uint32_t node;
     struct peer_tls_keys *keys;
+    pthread_mutex_t lock; /* guards `caller` */
+    char caller[ADDRESS_TEXT_LEN];
 };
 
+static int listen_on(const char *text);
 static void *serve(void *ctx);
-static void serve_connection(const struct waiting *waiting, int fd);
+static void serve_connection(struct waiting *waiting, int fd, const struct sockaddr *source);
 static void seal_reply(const struct waiting *waiting, struct peer_tls *tls, struct buf *out);
+static void note_caller(struct waiting *waiting, const struct buf *in,
+                        const struct sockaddr *source);
 
-void waiting_begin(const struct config *config)
+struct waiting *waiting_begin(const struct config *config)
+{
+    struct waiting *waiting = malloc(sizeof *waiting);
+    pthread_t thread;
+    ASSERT(waiting != NULL);
+    *waiting = (struct waiting){.fd = listen_on(config->network.cluster_address),
+                                .node = config->node.index,
+                                .keys = join_keys(config),
+                                .lock = PTHREAD_MUTEX_INITIALIZER};
+    if (waiting->fd >= 0)
+        ASSERT(pthread_create(&thread, NULL, serve, waiting) == 0 && pthread_detach(thread) == 0);
+    return waiting;
+}
+
+void waiting_get_caller(struct waiting *waiting, char to[static ADDRESS_TEXT_LEN])
+{
+    pthread_mutex_lock(&waiting->lock);
+    memcpy(to, waiting->caller, ADDRESS_TEXT_LEN);
+    pthread_mutex_unlock(&waiting->lock);
+}
+
+/* Returns a listening socket, or -1. */
+static int listen_on(const char *text)
 {
     struct sockaddr_storage address;
     socklen_t len;
     const int on = 1;
-    if (!address_parse(config->network.cluster_address, &address, &len))
-        return;
+    if (!address_parse(text, &address, &len))
+        return -1;
     const int fd = socket(address.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd < 0)
-        return;
-    if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
-        bind(fd, (const struct sockaddr *)&address, len) != 0 || listen(fd, BACKLOG) != 0) {
-        close(fd);
-        return;
-    }
-    struct waiting *waiting = malloc(sizeof *waiting);
-    pthread_t thread;
-    ASSERT(waiting != NULL);
-    *waiting = (struct waiting){.fd = fd, .node = config->node.index, .keys = join_keys(config)};
-    ASSERT(pthread_create(&thread, NULL, serve, waiting) == 0 && pthread_detach(thread) == 0);
+    if (fd < 0 ||
+        (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&
+         bind(fd, (const struct sockaddr *)&address, len) == 0 && listen(fd, BACKLOG) == 0))
+        return fd;
+    close(fd);
+    return -1;
 }
 
 static void *serve(void *ctx)
 {
-    const struct waiting *waiting = ctx;
+    struct waiting *waiting = ctx;
     for (;;) {
-        const int fd = accept4(waiting->fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
+        struct sockaddr_storage source;
+        socklen_t len = sizeof source;
+        const int fd =
+            accept4(waiting->fd, (struct sockaddr *)&source, &len, SOCK_CLOEXEC | SOCK_NONBLOCK);
         if (fd < 0) {
             usleep(ACCEPT_PAUSE_US);
             continue;
         }
-        serve_connection(waiting, fd);
+        serve_connection(waiting, fd, (const struct sockaddr *)&source);
         close(fd);
     }
     return NULL;
@@ -81,7 +105,7 @@ static ssize_t receive(int fd, uint64_t until_ms, uint8_t bytes[static READ_BYTE
 }
 
 /* The socket's buffer has room for all that is sent. */
-static void serve_connection(const struct waiting *waiting, int fd)
+static void serve_connection(struct waiting *waiting, int fd, const struct sockaddr *source)
 {
     const uint64_t until_ms = clock_monotonic_ms() + CONNECTION_MS_MAX;
     struct peer_tls *tls = peer_tls_listen(waiting->keys);
@@ -92,9 +116,12 @@ static void serve_connection(const struct waiting *waiting, int fd)
     for (ssize_t len; goes_on && (len = receive(fd, until_ms, bytes)) > 0;) {
         out.len = 0;
         goes_on = peer_tls_take(tls, span_of(bytes, (size_t)len), &in, &out) == PEER_OK &&
-                  (!peer_tls_open(tls) || peer_tls_joins(tls));
+                  !peer_tls_has_told(tls);
         if (goes_on && join_is_whole(&in)) {
-            seal_reply(waiting, tls, &out);
+            if (peer_tls_joins(tls))
+                seal_reply(waiting, tls, &out);
+            else
+                note_caller(waiting, &in, source);
             goes_on = false;
         }
         goes_on &= send(fd, out.ptr, out.len, MSG_NOSIGNAL) == (ssize_t)out.len;
@@ -115,4 +142,31 @@ static void seal_reply(const struct waiting *waiting, struct peer_tls *tls, stru
     store_u32(plain.ptr, (uint32_t)(plain.len - JOIN_LENGTH_BYTES));
     peer_tls_give(tls, buf_span(&plain), out);
     buf_release(&plain);
+}
+
+/* A hello has a port only if its sender has a list, and an address unless that is every IP. */
+static void note_caller(struct waiting *waiting, const struct buf *in,
+                        const struct sockaddr *source)
+{
+    const struct span frame = span_of(in->ptr + JOIN_LENGTH_BYTES,
+                                      min_u64(load_u32(in->ptr), in->len - JOIN_LENGTH_BYTES));
+    struct peer_head head;
+    struct buf scratch = {0};
+    struct span body;
+    struct msg msg;
+    const struct msg_peer_hello *hello = &msg.u.peer_hello;
+    if (peer_frame_head(frame, &head) == PEER_OK &&
+        peer_frame_open(frame, &head, NULL, &scratch, &body) == PEER_OK &&
+        msg_unpack(&body, &msg) == ERR_OK && msg.tag == TAG_peer_hello && hello->port != 0) {
+        char ip[ADDRESS_TEXT_LEN];
+        address_print(source, false, ip);
+        pthread_mutex_lock(&waiting->lock);
+        if (hello->address.len > 0)
+            (void)snprintf(waiting->caller, ADDRESS_TEXT_LEN, "%.*s", (int)hello->address.len,
+                           (const char *)hello->address.ptr);
+        else
+            address_join(ip, (uint16_t)hello->port, waiting->caller);
+        pthread_mutex_unlock(&waiting->lock);
+    }
+    buf_release(&scratch);
 }

@@ -132,7 +132,8 @@ bool router_knows_time(struct router *router);
 void router_await_restore(struct router *router);
 /* It still does, and they don't. */
 bool router_awaits_restore(const struct router *router);
-#define ROUTER_AWAITS_RESTORE "this node is empty and waits for a restore; see sierradb status"
+#define ROUTER_AWAITS_RESTORE                                                                      \
+    "this node is empty and waits for a restore or to join; see sierradb status"
 /* Above the time, and above all positions that were proposed or learned. */
 uint64_t router_next_position(struct router *router);
 /* The highest committed position that the bucket has told; 0: none, or positions are off. Whatever

@@ -34,7 +34,7 @@ static struct backlog find_backlog(const struct node *node, struct buf *buckets)
 
 static bool is_on(const struct node *node)
 {
-    return node->config->archive.url[0] != '\0';
+    return node->config->archive.url[0] != '\0' && !node->joins;
 }
 
 static uint32_t bucket_of_child(const struct node *node, const struct node_child *child)

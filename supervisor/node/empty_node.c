@@ -53,14 +53,12 @@ enum err empty_node_open(struct node *node, struct buf *error)
         return ERR_CONFIG;
     }
     node->joins = verdict == START_JOIN;
-    if (node->joins)
-        return ERR_OK;
-    if (first_start_asks_peer(config) && config->cluster.bootstrap)
+    if (!node->joins && first_start_asks_peer(config) && config->cluster.bootstrap)
         log_info(&node->log, "node.no_peer",
                  "explanation=\"no member answers at network.peers, so that counts as this "
                  "node's own address, and doesn't keep it from beginning a store\"");
     node->meta = meta_new(config);
-    node->meta->is_unborn = verdict == START_WAIT;
+    node->meta->is_unborn = verdict != START_BOOTSTRAP;
     meta_set_provisional(node->meta, first_start_is_provisional(config));
     return node->meta->is_unborn ? ERR_OK : meta_save(node->meta, error);
 }
@@ -108,7 +106,7 @@ bool empty_node_turn(struct node *node, uint64_t now_ms)
 {
     const struct config *config = node->config;
     const struct archive_report *archive = &node->archive;
-    if (!node->meta->is_unborn || node->stop_ms != 0)
+    if (!node->meta->is_unborn || node->joins || node->stop_ms != 0)
         return node->stop_ms == 0;
     /* archived may be waiting for the storage, so its silence doesn't count as a hang. */
     helper_on_report(node->helpers[HELPER_ARCHIVE]);
@@ -160,6 +158,8 @@ static bool save_meta(struct node *node)
 
 const char *empty_node_waits_for(const struct node *node)
 {
+    if (node->joins)
+        return "this node is empty, and waits to join the cluster of network.peers";
     if (node->archive.advice.len > 0)
         return (const char *)node->archive.advice.ptr;
     if (node->archive.prefix == ARCHIVE_PREFIX_USED)
@@ -269,6 +269,8 @@ static void answer_as_empty(struct node *node, const struct msg_reload_req *requ
                                      .node_count = config->node.count,
                                      .interval_ms = config->archive.interval_ms,
                                      .is_waiting = node->meta->is_unborn};
+    reply.takes_any_count =
+        config_where_of(config, "bucket", "count") == NULL && config->bucket.ids_count == 0;
     const bool is_single = config->node.count == 1;
     node->ask_peer_ms = node_now_ms() + RESTORE_QUIET_MS;
     /* The operator may have copied the secret into the directory since the start. */

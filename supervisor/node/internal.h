@@ -124,6 +124,12 @@ struct reload {
     const char *program; /* what the stopping node executes; NULL: it restarts instead */
 };
 
+/* The join of an empty node. */
+struct node_join {
+    uint64_t directory; /* the number of its new data directory; 0: none is drawn yet */
+    struct buf why;     /* why it still waits */
+};
+
 struct node {
     struct config *config;
     struct launch launch;
@@ -159,6 +165,7 @@ struct node {
     struct archive_health archive_health;
     struct archive_stopping archive_stopping;
     struct roll_call *roll_call; /* supervisor/node/roll_call.h; NULL: none */
+    struct node_join join;
     struct node_split split;
     struct reload reload;
     struct supervisor supervisor;
@@ -237,7 +244,7 @@ void archive_next_answer(struct node *node, const struct msg_archive_req *reques
 bool archive_next_is_awaited(const struct node *node);
 
 /* --- empty_node.c --- */
-/* Takes the first decision for an empty directory, and sets node->meta unless node->joins. It may
+/* Takes the first decision for an empty directory, and sets node->meta and node->joins. It may
  * run the event loop for a roll call, so call it before anything else is started. */
 enum err empty_node_open(struct node *node, struct buf *error) MUST_CHECK;
 /* Decides what becomes of an unborn node. True: the node's processes may start, with their buckets
@@ -301,9 +308,10 @@ bool gather_begin(struct node *node, uint64_t token, bool is_for_archive);
 uint64_t gather_turn(struct node *node, uint64_t now_ms);
 
 /* --- join.c --- */
-/* Before anything else runs: lets the cluster of network.peers take this node in, and creates
- * meta.json. It waits as long as no node answers. SIGTERM and SIGINT end the process meanwhile. */
-enum err join_cluster(struct node *node, struct buf *error) MUST_CHECK;
+/* Packs the join_req that netd is to send while node->joins. */
+void join_pack_request(struct node *node, struct buf *out);
+/* A final reply restarts the node as a member, or stops it with exit code 1. */
+void join_on_reply(struct node *node, const struct msg_join_reply *reply);
 /* A random number for a data directory. */
 uint64_t join_new_directory(void);
 

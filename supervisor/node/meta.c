@@ -43,7 +43,9 @@ struct meta *meta_new(const struct config *config)
     struct meta *meta = calloc(1, sizeof *meta);
     struct buf error = {0};
     ASSERT(meta != NULL);
-    create_meta(meta, config);
+    struct config born = *config; /* Before a join, an unset factor is 0. */
+    born.replication.factor = (uint32_t)max_u64(config->replication.factor, 1);
+    create_meta(meta, &born);
     ASSERT(take_content(meta, "meta.json", &error) == ERR_OK); /* config_finish has checked it */
     meta->is_unborn = true;
     return meta;

@@ -157,9 +157,7 @@ static enum err open_meta(struct node *node, struct buf *error)
     }
     err = ports_listen(config, &node->launch.kept, &node->ports, error);
     if (err == ERR_OK && node->joins)
-        err = join_cluster(node, error);
-    if (err == ERR_OK && node->joins)
-        err = meta_open_existing(config, &node->meta, error);
+        err = ports_try_cluster(config, error);
     if (err == ERR_OK && config->listed > 0)
         err = password_prepare_secret(config, false, error);
     return err;
@@ -208,6 +206,8 @@ static void node_ready(void *ctx)
     const struct supervisor *s = &node->supervisor;
     uint64_t recovery_us = 0;
     unsigned down = 0;
+    if (node->joins) /* A service manager waits for the admission. */
+        return;
     for (unsigned i = 1; i < s->count; i++) {
         recovery_us = max_u64(recovery_us, s->children[i].recovery_us);
         down += s->children[i].reported_down;
@@ -225,7 +225,7 @@ static void node_ready(void *ctx)
 static void init_children(struct node *node)
 {
     const struct config *c = node->config;
-    if (c->node.count > 1 && c->listed == 0)
+    if (c->node.count > 1 && c->listed == 0 && !node->joins)
         grow_log_placement(node);
     node->children = calloc(supervisor_capacity(c->bucket.count), sizeof *node->children);
     ASSERT(node->children != NULL);
@@ -240,7 +240,7 @@ static void init_supervisor(struct node *node)
     const struct config *c = node->config;
     uint32_t *buckets = calloc(max_u64(c->bucket.count, c->bucket.ids_count), sizeof *buckets);
     ASSERT(buckets != NULL);
-    unsigned count = grow_find_buckets(node, buckets);
+    unsigned count = node->joins ? 0 : grow_find_buckets(node, buckets);
     if (node->meta->is_unborn)
         count = 0;
     struct supervisor_config config = {.backoff_ms_max = c->supervisor.restart_backoff_ms_max,
@@ -280,10 +280,12 @@ static enum child_kind kind_of(const struct node_child *child)
 }
 
 /* With the secrets and the list of nodes as they are now. */
-static int netd_config_fd(const struct node *node)
+static int netd_config_fd(struct node *node)
 {
     struct buf nodes = {0};
-    if (node->meta->roster.count > 0)
+    if (node->joins)
+        join_pack_request(node, &nodes);
+    else if (node->meta->roster.count > 0)
         roster_pack_message(&node->meta->roster, 0, &nodes);
     int fd = process_config_fd(node->config, true, buf_span(&nodes));
     buf_release(&nodes);
@@ -425,6 +427,8 @@ static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
         grow_on_message(child->node, msg);
     else if (msg->tag == TAG_peer_hello && child->number == 0)
         empty_node_on_refused(child->node, &msg->u.peer_hello);
+    else if (msg->tag == TAG_join_reply && child->number == 0)
+        join_on_reply(child->node, &msg->u.join_reply);
     else if (msg->tag == TAG_cut_wanted && child->number == 0)
         archive_stop_on_wanted(child->node, msg->u.cut_wanted.position);
     else if (msg->tag == TAG_split_plan && child->number == 0)
@@ -538,9 +542,11 @@ static void start_loop(struct node *node)
                                 .cluster_id = node->meta->cluster_id,
                                 .listed = node->meta->listed,
                                 .config_fd = node->open_config_fd};
-    for (enum helper_kind kind = 0; kind < HELPER_KINDS; kind++)
-        node->helpers[kind] =
-            helper_open(&node->loop, kind, node->config, &spec, &node->launch, &node->log);
+    for (enum helper_kind kind = 0; kind < HELPER_KINDS; kind++) {
+        if (kind == HELPER_WEB || !node->joins)
+            node->helpers[kind] =
+                helper_open(&node->loop, kind, node->config, &spec, &node->launch, &node->log);
+    }
     ports_close(&node->launch.kept); /* the console's program may be missing */
 }
 

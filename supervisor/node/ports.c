@@ -45,7 +45,7 @@ enum err ports_listen(const struct config *config, struct ports *kept, struct po
     /* An address that was dropped may overlap a new one, so it is closed before any is opened. */
     keep_only(kept, config->http.address);
     enum err err = ERR_OK;
-    if (config_has_others(config) || config_joins(config))
+    if (config_has_others(config))
         err = ports_try_cluster(config, error);
     for (struct wanted_port *at = wanted; at < wanted + count; at++) {
         if (at->fd >= 0) /* it may have been the console's, whose backlog is short */

@@ -132,6 +132,8 @@ static bool pack_readiness(const struct node *node, struct buf *waits_for, struc
         pack_text(waits_for, span_str("the node is stopping"));
     else if (node->meta->is_unborn)
         pack_text(waits_for, span_str(empty_node_waits_for(node)));
+    if (node->join.why.len > 0)
+        pack_text(problems, buf_span(&node->join.why));
     for (unsigned i = 0; i < s->count && s->stopping == STOP_NONE; i++) {
         if (s->children[i].released)
             continue;

@@ -22,6 +22,12 @@ static bool ask_change(struct node *node, struct msg_change_req request, uint64_
 bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struct buf *answer)
 {
     struct node *node = ctx;
+    const bool needs_cluster = request->tag == TAG_cluster_req || request->tag == TAG_change_req ||
+                               request->tag == TAG_reload_req;
+    if (needs_cluster && node->joins) {
+        control_refuse(answer, empty_node_waits_for(node));
+        return true;
+    }
     if (request->tag == TAG_cluster_req)
         return ask_report(node, token, answer);
     if (request->tag == TAG_change_req)
