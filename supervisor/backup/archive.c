@@ -222,6 +222,7 @@ static bool ask_node(const struct config *config, bool only_asks, struct member 
         member->interval_ms = reply->interval_ms;
         member->is_waiting = reply->is_waiting != 0;
         member->bucket_count = (uint32_t)reply->bucket_count;
+        member->takes_any_count = reply->takes_any_count != 0;
         member->partition_count = (uint32_t)reply->partition_count;
         (void)snprintf(member->url, sizeof member->url, "%.*s", (int)reply->url.len,
                        (const char *)reply->url.ptr);

@@ -169,17 +169,21 @@ bool choosing_check_count(struct restore *restore, const struct meta *meta)
     /* After a split, settings with an earlier bucket count keep working. */
     const bool is_outgrown =
         meta->format >= DATA_FORMAT_SPLIT && member->bucket_count < restore->bucket_count;
-    if ((is_outgrown || member->bucket_count == restore->bucket_count) &&
-        member->partition_count == meta->partition_count)
-        return true;
-    fprintf(stderr,
-            "sierradb: the restored store has bucket.count %" PRIu64 " and partition.count %" PRIu32
-            ", but this node has %" PRIu32 " and %" PRIu32
-            ". Start all nodes with the store's numbers%s\n",
-            restore->bucket_count, meta->partition_count, member->bucket_count,
-            member->partition_count,
-            member->bucket_count > meta->bucket_count ? ", or divide it with --buckets" : "");
-    return false;
+    const bool count_fits =
+        member->takes_any_count || is_outgrown || member->bucket_count == restore->bucket_count;
+    if (member->partition_count != meta->partition_count)
+        fprintf(stderr,
+                "sierradb: the restored store has partition.count %" PRIu32
+                ", but this node has %" PRIu32 ". Start all nodes with the store's number\n",
+                meta->partition_count, member->partition_count);
+    if (!count_fits)
+        fprintf(stderr,
+                "sierradb: the restored store has bucket.count %" PRIu64
+                ", but this node has %" PRIu32
+                ". Start all nodes with the store's number or without that key%s\n",
+                restore->bucket_count, member->bucket_count,
+                member->bucket_count > meta->bucket_count ? ", or divide it with --buckets" : "");
+    return count_fits && member->partition_count == meta->partition_count;
 }
 
 static bool check_divisible(const struct restore *restore)

@@ -12,6 +12,7 @@ struct member {
     uint32_t node, node_count, bucket_count, partition_count;
     uint64_t interval_ms; /* its archive.interval_ms */
     bool is_waiting;      /* it has begun no store, because of its archive */
+    bool takes_any_count; /* its bucket.count isn't set */
     bool has_lost, lost[NODE_COUNT_MAX]; /* --lost is given, and names these nodes */
     char url[4200]; /* its archive.url */
     char **words;   /* the backups, or one archive */

@@ -57,8 +57,7 @@ static void print_text(const struct restore *restore, uint64_t events)
            restore->config->dir, events, restore->bucket_count, meta->partition_count);
     if (restore->bucket_count != meta->bucket_count && restore->member == NULL)
         printf("The backup had bucket.count %" PRIu32 ". Set it to %" PRIu64
-               " for this node: in its "
-               "configuration file, or with SIERRADB_BUCKET_COUNT.\n",
+               " for this node, or leave it unset.\n",
                meta->bucket_count, restore->bucket_count);
     until_print(&restore->until, events);
     if (restore->history.id != 0)
