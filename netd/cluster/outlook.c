@@ -104,6 +104,9 @@ static struct tally count_votes(const struct cluster_view *view, const struct vi
                           .voters = known_voters};
     if (!is_led && !tally.is_first)
         tally.voters = (uint32_t)max_u64(known_voters, count_named_voters(view, bucket));
+    /* A replica that was never heard passes for a voter, but after a restore it is none. */
+    if (is_led && view->replicas[bucket->leader].voters != 0)
+        tally.voters = (uint32_t)min_u64(known_voters, view->replicas[bucket->leader].voters);
     for (uint32_t i = bucket->first; i < bucket->first + bucket->count; i++) {
         const struct rec_report_replica *r = &view->replicas[i];
         const bool is_reachable = view->nodes[r->node].alive;

@@ -425,6 +425,10 @@ static void find_bucket_problems(struct cluster_view *view, uint32_t index)
     if (outlook_explain_election(view, bucket, &why))
         add_problem(view, VIEW_UNAVAILABLE, REASON_NO_LEADER, "bucket %u takes no appends%.*s",
                     index, (int)why.len, (char *)why.ptr);
+    else if (bucket->wanted > 2 && view->nodes_alive == 1 &&
+             view->replicas[bucket->leader].voters == 1)
+        add_problem(view, VIEW_DEGRADED, REASON_REPLICA_BEHIND,
+                    "bucket %u stores appends on one disk only, until other nodes are back", index);
     buf_release(&why);
     const bool lacks_voters = outlook_count_voters(view, bucket) < view->voters_min;
     for (uint32_t i = bucket->first; i < bucket->first + bucket->count; i++)

@@ -144,6 +144,39 @@ START_TEST(only_a_preferred_leader_that_could_lead_is_awaited)
 }
 END_TEST
 
+/* Of five replicas, only the first `heard` were ever heard. After a restore the leader knows that
+ * the others have no vote. After a restart they have one, and it can't commit without them. */
+START_TEST(replicas_that_were_never_heard_vote_only_if_the_leader_says_so)
+{
+    static const struct {
+        uint32_t heard, voters;
+        enum view_state state;
+        bool has_one_disk;
+    } cases[] = {{1, 1, VIEW_DEGRADED, true},
+                 {2, 2, VIEW_DEGRADED, false},
+                 {1, 5, VIEW_UNAVAILABLE, false},
+                 {2, 5, VIEW_UNAVAILABLE, false}};
+    struct cluster_view view;
+    struct roster roster = {0};
+    for (uint32_t node = 0; node < 5; node++)
+        roster_change(&roster, node, (struct roster_entry){0});
+    view_init_listed(&view, &roster, 1);
+    view_add_bucket(&view, 0, &(struct placement){5, {0, 1, 2, 3, 4}});
+    for (uint32_t node = 0; node < cases[_i].heard; node++) {
+        view.nodes[node].alive = true;
+        view.nodes[node].boot = 1;
+        hear(&view, node, BYTES);
+        view_replica(&view, 0, node)->voters = cases[_i].voters;
+    }
+    view_finish(&view);
+    ck_assert_int_eq(view.state, cases[_i].state);
+    ck_assert_uint_eq(view.reasons[REASON_NO_LEADER], cases[_i].state == VIEW_UNAVAILABLE);
+    ck_assert((memmem(view.problems.ptr, view.problems.len, "one disk", 8) != NULL) ==
+              cases[_i].has_one_disk);
+    end(&view, &roster);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("cluster_moves");
@@ -153,5 +186,7 @@ int main(void)
     tcase_add_loop_test(tcase, the_second_of_two_is_done_without_a_vote, 0, 2);
     tcase_add_loop_test(tcase, a_learner_that_replaces_a_lost_voter_is_a_problem, 0, 2);
     tcase_add_loop_test(tcase, only_a_preferred_leader_that_could_lead_is_awaited, 0, 4);
+    tcase_add_loop_test(tcase, replicas_that_were_never_heard_vote_only_if_the_leader_says_so, 0,
+                        4);
     return run_case(tcase);
 }
