@@ -35,7 +35,7 @@ sim_nodes = static_library('sim_nodes',
   'nodes/actor.c', 'nodes/crowds.c', 'nodes/deadlines.c', 'nodes/faults.c', 'nodes/lasting.c', 'nodes/machine.c',
   'nodes/commits.c', 'nodes/oracle.c', 'nodes/queues.c', 'nodes/replica.c',
   'nodes/roles.c', 'nodes/socket.c', 'nodes/wire.c', 'nodes/wire_absent.c', 'nodes/world.c',
-  'nodes/fences.c', 'nodes/secrets.c', 'nodes/splits.c', 'nodes/staging.c',
+  'nodes/fences.c', 'nodes/secrets.c', 'nodes/splits.c', 'nodes/staging.c', 'nodes/empty.c', 'nodes/starts.c',
   include_directories: root, c_args: test_code_args, dependencies: [crypto, lz4, ssl, xxhash],
   build_by_default: false).extract_all_objects(recursive: false)
 nodes_sim = executable('nodes-sim', 'nodes/main.c',

@@ -5,8 +5,8 @@
  * (lasting.c), each with another calm.
  *
  * The code relies on the order of enum fault_class, which is that of fault_names. Classes before
- * slow-link occur in storms, those from hung-disk to corrupt can last, and those after split come
- * only with one.
+ * slow-link occur in storms, those from hung-disk to corrupt can last, and the three after split
+ * come only with one.
  *
  * `world->faults` has the classes that may strike briefly, and `world->lasting` those that get a
  * long phase. The options `with` and `without` force a class on or off. netd is a node's network
@@ -27,14 +27,13 @@
 #define SPLIT_CHANCE    150000U
 
 const char *const fault_names[FAULT_CLASSES] = {
-    "kill-bucket", "kill-netd",  "power-cut",  "partition",   "hung-disk", "slow-disk",
-    "cut-link",    "hung-reads", "small-mtu",  "slow-link",   "hot-key",   "many-appends",
-    "cold-loads",  "busy-group", "all-pages",  "large-event", "corrupt",   "split",
-    "full-disk",   "lost-disk",  "flipped-bit"};
+    "kill-bucket", "kill-netd",  "power-cut",   "partition",   "hung-disk", "slow-disk",
+    "cut-link",    "hung-reads", "small-mtu",   "slow-link",   "hot-key",   "many-appends",
+    "cold-loads",  "busy-group", "all-pages",   "large-event", "corrupt",   "split",
+    "full-disk",   "lost-disk",  "flipped-bit", "empty-start"};
 
 static void draw_split(struct world *world);
 static void storm(struct world *world);
-static void heal(struct world *world);
 
 void faults_draw(struct world *world)
 {
@@ -51,11 +50,12 @@ void faults_draw(struct world *world)
     }
     /* Some reads must leave their node. */
     if (world->lasting[FAULT_SLOW_LINK] || world->lasting[FAULT_ALL_PAGES]) {
-        world->node_count = ORACLE_NODES_MAX;
+        world->node_count = 5;
         world->bucket_count = FIRST_BUCKETS_MAX;
     }
     draw_split(world);
-    heal(world);
+    starts_draw(world);
+    faults_heal(world);
 }
 
 /* The lasting faults are sized for the first buckets, so a seed with one draws no split. */
@@ -64,7 +64,7 @@ static void draw_split(struct world *world)
     const struct options *options = &world->options;
     bool splits = prng_chance(&world->prng, SPLIT_CHANCE) &&
                   memchr(world->lasting, true, sizeof world->lasting) == NULL;
-    for (unsigned i = FAULT_SPLIT; i < FAULT_CLASSES; i++) {
+    for (unsigned i = FAULT_SPLIT; i < FAULT_EMPTY_START; i++) {
         splits |= options->with[i];
         world->faults[i] =
             (prng_chance(&world->prng, 600000) || options->with[i]) && !options->without[i];
@@ -79,7 +79,7 @@ void faults_run(struct world *world)
 {
     world->is_stormy = world->faults[FAULT_CUT_LINK];
     storm(world);
-    for (; splits_want_faults(world); heal(world))
+    for (; splits_want_faults(world); faults_heal(world))
         world_pass(world, prng_below(&world->prng, 2 * DOWN_NS_MAX));
     world->is_stormy = world->splits.may_ambush = false;
     if (world->splits.is_calm)
@@ -87,12 +87,14 @@ void faults_run(struct world *world)
     if (world->faults[FAULT_SPLIT])
         splits_await_end(world);
     world_pass(world, CALM_NS);
+    if (world->faults[FAULT_EMPTY_START])
+        starts_run(world);
     world_expect_deliveries(world);
     for (unsigned fault = FAULT_HUNG_DISK; fault < FAULT_SPLIT; fault++) {
         if (!world->lasting[fault] || world->trace.failed)
             continue;
         lasting_run(world, (enum fault_class)fault);
-        heal(world);
+        faults_heal(world);
         world_pass(world, CALM_NS);
     }
 }
@@ -108,13 +110,13 @@ static void storm(struct world *world)
                        faults_strike(world, fault, (uint32_t)prng_below(prng, world->node_count)));
         world_pass(world, prng_below(prng, PICK(prng, 10 * MS, 300 * MS, SECOND)));
         if (prng_chance(prng, 400000))
-            heal(world);
+            faults_heal(world);
     }
-    heal(world);
+    faults_heal(world);
 }
 
 /* Injects one fault, and returns the time that should pass before the next. Cut links and slow
- * disks stay until heal. */
+ * disks stay until faults_heal. */
 uint64_t faults_strike(struct world *world, enum fault_class fault, uint32_t index)
 {
     struct prng *prng = &world->prng;
@@ -182,7 +184,7 @@ void faults_lower_mtu(struct world *world, uint32_t from, uint32_t to)
     world->paths[to][from].has_small_mtu |= prng_chance(&world->prng, 500000);
 }
 
-static void heal(struct world *world)
+void faults_heal(struct world *world)
 {
     for (uint32_t a = 0; a < world->node_count; a++) {
         for (uint32_t b = 0; b < world->node_count; b++)

@@ -45,6 +45,12 @@ bool fences_on_turn(struct fences *fences, const struct node *replica)
     return false;
 }
 
+uint64_t fences_birth(const struct node *replica)
+{
+    const uint64_t birth = replica->bucket != NULL ? raft_birth(replica->bucket->raft) : 0;
+    return birth != UINT64_MAX ? birth : 0;
+}
+
 static struct known_log describe(const struct bucket *bucket)
 {
     const struct bucket_config *config = &bucket->config;

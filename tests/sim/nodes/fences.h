@@ -33,3 +33,5 @@ struct fences {
 /* Call this after each turn of a replica. Returns true if it is the first to commit a step of
  * bucket 0. */
 bool fences_on_turn(struct fences *fences, const struct node *replica);
+/* Returns the bootstrap id of the replica's log; 0: it has none yet, or doesn't run. */
+uint64_t fences_birth(const struct node *replica);

@@ -27,7 +27,6 @@
 #define POLL_NS (10 * US)
 
 static void tell_note(struct process *process);
-static void empty_disk(struct machine *machine);
 static void log_line(void *ctx, enum log_level level, const char *line);
 static void power_on(void *ctx, uint64_t unused);
 static void start_netd(void *ctx, uint64_t unused);
@@ -45,26 +44,37 @@ void machine_init(struct world *world, uint32_t index)
                                 .index = index,
                                 .clock_ns = prng_range(&world->prng, SECOND, 1000 * SECOND),
                                 .skew_ns = prng_below(&world->prng, 50 * MS),
+                                .first_bucket_count = world->bucket_count,
                                 .is_off = true};
     machine->log = (struct log){.level = world->trace.print ? LOG_DEBUG : LOG_ERROR + 1,
                                 .proc = "netd",
                                 .sink = log_line,
                                 .sink_ctx = machine};
-    empty_disk(machine);
+    machine_empty_disk(machine);
     staging_init(machine);
+    empty_init(machine);
     sched_after(&world->sched, prng_below(&world->prng, 300 * MS), power_on, machine, 0);
 }
 
-static void empty_disk(struct machine *machine)
+void machine_empty_disk(struct machine *machine)
 {
-    roster_release(&machine->roster);
+    machine->is_empty = true;
+    machine->roster = (struct roster){0};
+    machine->directory = 0;
     machine->format = DATA_FORMAT_FIRST;
     machine->generation = GENERATION_INITIAL;
     machine->is_disk_full = false;
     machine->staging = (struct staging){
         .state = {.next_generation = GENERATION_NONE, .parent_generation = GENERATION_NONE}};
     machine->staged_count = 0;
-    machine->bucket_count = machine->world->bucket_count;
+    machine_make_buckets(machine, machine->first_bucket_count);
+}
+
+void machine_make_buckets(struct machine *machine, uint32_t bucket_count)
+{
+    for (uint32_t i = 0; i < machine->bucket_count; i++)
+        replica_retire(&machine->replicas[i]);
+    machine->bucket_count = bucket_count;
     machine->replicas = replicas_new(machine, machine->bucket_count);
     for (uint32_t i = 0; i < machine->bucket_count; i++)
         replica_enter_service(&machine->replicas[i]);
@@ -85,10 +95,10 @@ void machine_configure(const struct machine *machine, struct config *ret_config)
     struct config *config = ret_config;
     struct buf peers = {0}, why = {0};
     config_init(config);
-    config->node.count = world->node_count;
+    config->node.count = starts_founders(world);
     config->node.index = machine->index;
     config->listed = roster_size(&machine->roster);
-    config->replication.factor = world->shape.factor;
+    config->replication.factor = (uint32_t)min_u64(world->shape.factor, config->node.count);
     config->bucket.count = machine->bucket_count;
     config->partition.count = world->shape.partition_count;
     const uint64_t event_bytes = world->lasting[FAULT_LARGE_EVENT] ? LARGE_EVENT_BYTES : 32 << 10;
@@ -107,7 +117,7 @@ void machine_configure(const struct machine *machine, struct config *ret_config)
         config->deletion.within_ms = 1000;
     config->network.mdns = false;
     config->cluster.secret = strdup("the simulator's own secret");
-    for (uint32_t i = 0; world->node_count > 1 && i < world->node_count; i++)
+    for (uint32_t i = 0; config->node.count > 1 && i < config->node.count; i++)
         buf_printf(&peers, "%snode%u:7890", i > 0 ? "," : "", i);
     buf_append_zeros(&peers, 1);
     ASSERT(config_parse_peers((char *)peers.ptr, &config->network.peers, &why));
@@ -129,6 +139,8 @@ struct child_args machine_next_args(struct machine *machine, uint32_t index)
                                .listed = machine->roster.count > 0,
                                .format = machine->format,
                                .generation = machine->generation,
+                               .directory = machine->directory,
+                               .is_unborn = machine->is_empty,
                                .sharers = machine->bucket_count};
 }
 
@@ -180,8 +192,10 @@ static struct buf *supervisor_outbox(void *ctx)
 
 static void power_on(void *ctx, uint64_t unused)
 {
+    const struct machine *machine = ctx;
     (void)unused;
-    machine_start(ctx);
+    if (machine->is_off)
+        machine_start(ctx);
 }
 
 void machine_start(struct machine *machine)
@@ -198,7 +212,7 @@ static void start_netd(void *ctx, uint64_t unused)
     struct machine *machine = ctx;
     struct world *world = machine->world;
     (void)unused;
-    if (machine->is_off || machine->process != NULL)
+    if (machine->is_off || machine->process != NULL || (machine->is_empty && !empty_start(machine)))
         return;
     struct process *process = machine->process = calloc(1, sizeof *process);
     ASSERT(process != NULL);
@@ -272,13 +286,44 @@ void machine_cut_power(struct machine *machine, uint64_t down_ns)
     sched_after(&machine->world->sched, down_ns, power_on, machine, 0);
 }
 
-void machine_replace(struct machine *machine, uint64_t down_ns)
+void machine_restart(struct machine *machine)
+{
+    struct world *world = machine->world;
+    machine_stop(machine, NODE_KILLED);
+    sched_after(&world->sched, prng_range(&world->prng, 20 * MS, 500 * MS), power_on, machine, 0);
+}
+
+struct disk_content machine_replace(struct machine *machine, uint64_t down_ns)
 {
     machine_cut_power(machine, down_ns);
+    struct disk_content disk = {.format = machine->format,
+                                .generation = machine->generation,
+                                .directory = machine->directory,
+                                .roster = machine->roster,
+                                .staging = machine->staging,
+                                .replicas = machine->replicas,
+                                .bucket_count = machine->bucket_count};
     for (uint32_t i = 0; i < machine->bucket_count; i++)
-        replica_retire(&machine->replicas[i]);
-    empty_disk(machine);
+        disk.is_placed[i] = machine->replicas[i].is_placed;
+    machine_empty_disk(machine);
     machine->has_lost_disk = true;
+    return disk;
+}
+
+void machine_mount(struct machine *machine, const struct disk_content *disk, uint64_t down_ns)
+{
+    (void)machine_replace(machine, down_ns);
+    machine_make_buckets(machine, 0);
+    machine->is_empty = false;
+    machine->format = disk->format;
+    machine->generation = disk->generation;
+    machine->directory = disk->directory;
+    machine->roster = disk->roster;
+    machine->staging = disk->staging;
+    machine->replicas = disk->replicas;
+    machine->bucket_count = disk->bucket_count;
+    for (uint32_t i = 0; i < machine->bucket_count; i++)
+        machine->replicas[i].is_placed = disk->is_placed[i];
 }
 
 void machine_set_disk_full(struct machine *machine, bool is_full)
@@ -341,6 +386,8 @@ static void on_turn(void *ctx, uint64_t time_ns)
             store_list(process->machine, msg.u.nodes.nodes);
         else if (msg.tag == TAG_split_plan)
             staging_on_plan(process->machine, &msg.u.split_plan);
+        else if (msg.tag == TAG_peer_hello)
+            empty_on_refused(process, &msg.u.peer_hello);
         else if (msg.tag == TAG_hold)
             sched_after(&world->sched, world_latency(world), hold, process->machine,
                         msg.u.hold.bucket);

@@ -24,7 +24,8 @@ static const char *const plant_names[] = {
     "any-request-is-own", "always-intact",       "any-ticket-holds",   "conflict-before-repeat",
     "fence-times-out",    "any-resume",          "fenced-read",        "step-not-recovered",
     "copied-beyond-mark", "report-before-sync",  "config-inherited",   "closed-unbound",
-    "history-missing",    "gone-early"};
+    "history-missing",    "gone-early",          "always-bootstrap",   "silent-archive-empty",
+    "follower-unlisted"};
 #define PLANTS (sizeof plant_names / sizeof *plant_names)
 
 struct command_line {
@@ -96,12 +97,14 @@ static struct command_line parse(int argc, char **argv)
         line.options.has_workers |= key == 'w';
         line.checks_determinism |= key == 'd';
     }
-    /* A planted bug turns on what it needs: a split of the buckets, the workers, or both. */
+    /* A planted bug turns on what it needs: empty starts, a split, or the workers. */
     const int plant = line.options.plant;
-    const bool is_of_split = plant >= PLANT_FENCE_TIMES_OUT;
+    const bool is_of_start = plant >= PLANT_ALWAYS_BOOTSTRAP;
+    const bool is_of_split = plant >= PLANT_FENCE_TIMES_OUT && !is_of_start;
+    line.options.with[FAULT_EMPTY_START] |= is_of_start;
     line.options.with[FAULT_SPLIT] |= is_of_split;
-    line.options.has_workers |=
-        is_of_split ? plant == PLANT_GONE_EARLY : plant >= PLANT_SCHEDULE_EARLY;
+    line.options.has_workers |= plant == PLANT_GONE_EARLY ||
+                                (plant >= PLANT_SCHEDULE_EARLY && plant < PLANT_FENCE_TIMES_OUT);
     return line;
 }
 
@@ -182,13 +185,16 @@ int main(int argc, char **argv)
         sum.rounds += one->rounds;
         sum.disks += one->disks;
         sum.erasures += one->erasures;
+        sum.losses += one->losses;
+        sum.open_cases += one->open_cases;
     }
     printf("virtual_s=%lu commands=%lu errors=%lu events=%lu transfers=%lu kills=%lu cuts=%lu "
            "stalls=%lu\n"
-           "switches=%lu cancels=%lu rounds=%lu broken_disks=%lu erasures=%lu\n"
+           "switches=%lu cancels=%lu rounds=%lu broken_disks=%lu erasures=%lu losses=%lu "
+           "open_cases=%lu\n"
            "%lu passed, %lu failed\n",
            sum.virtual_ns / SECOND, sum.commands, sum.errors, sum.events, sum.transfers, sum.kills,
            sum.cuts, sum.stalls, sum.switches, sum.cancels, sum.rounds, sum.disks, sum.erasures,
-           line.seeds - failed, failed);
+           sum.losses, sum.open_cases, line.seeds - failed, failed);
     return failed > 0;
 }

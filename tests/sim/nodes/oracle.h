@@ -6,7 +6,7 @@
 #include "common/buf.h"
 #include "tests/sim/trace.h"
 
-#define ORACLE_NODES_MAX  5U
+#define ORACLE_NODES_MAX  6U
 #define ORACLE_PARTITIONS 8U
 /* Orders come first, then accounts, then the streams of probes, then two hot ones. */
 #define ORACLE_ORDERS   6U

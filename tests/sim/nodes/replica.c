@@ -98,6 +98,7 @@ void replica_judge_turn(struct replica *replica)
     struct world *world = world_of(replica);
     if (world->faults[FAULT_SPLIT] && fences_on_turn(&world->fences, &replica->process))
         splits_on_step(replica->machine);
+    starts_judge_replica(replica);
     if (!replica->is_staged && !may_reach_quorum(replica)) {
         for (uint32_t p = replica->bucket; p < PARTITIONS; p += replica->bucket_count)
             oracle_on_outage(&world->oracle, p, replica->machine->index, world->sched.now_ns);
@@ -269,11 +270,11 @@ void replica_enter_service(struct replica *replica)
 {
     const struct machine *machine = replica->machine;
     struct world *world = machine->world;
-    const uint32_t factor = world->shape.factor;
-    replica->is_placed =
-        machine->roster.count > 0
-            ? replica->is_staged
-            : placement_holds(replica->bucket, world->node_count, factor, machine->index);
+    const uint32_t founders = starts_founders(world);
+    const uint32_t factor = (uint32_t)min_u64(world->shape.factor, founders);
+    replica->is_placed = machine->roster.count > 0
+                             ? replica->is_staged
+                             : placement_holds(replica->bucket, founders, factor, machine->index);
     replica->is_staged = false;
     if (!machine->is_off)
         sched_after(&world->sched, prng_range(&world->prng, 5 * MS, 200 * MS), on_start, replica,
@@ -302,7 +303,7 @@ void replica_start(struct replica *replica)
 {
     struct machine *machine = replica->machine;
     struct node *process = &replica->process;
-    if (machine->is_off || !replica->is_placed || process->bucket != NULL)
+    if (machine->is_off || machine->is_empty || !replica->is_placed || process->bucket != NULL)
         return;
     struct config config;
     struct child_args args = machine_next_args(machine, replica->bucket);

@@ -1,8 +1,8 @@
 /* Implements netd/peers/wire.h, the connections between nodes, on the simulator's paths. As with
  * TCP, frames arrive in order or not at all, take the time of their bytes, and wait while either
  * direction is cut. A frame that is stuck for USER_TIMEOUT_NS ends its connection. As with TLS,
- * each side knows who the other one is. No new node joins the cluster, and none is found by
- * multicast DNS.
+ * each side knows who the other one is. A join takes no connection (empty.c), and no node is found
+ * by multicast DNS.
  *
  * A `peer_wire` belongs to one incarnation of netd, a node's network process, and dials one
  * connection to each other node. A path is one direction between two nodes, with a bandwidth and
@@ -78,7 +78,7 @@ static bool is_dark(const struct machine *machine)
     return machine->is_off && !machine->is_killed;
 }
 
-static bool is_silent(const struct world *world, uint32_t a, uint32_t b)
+bool wire_is_silent(const struct world *world, uint32_t a, uint32_t b)
 {
     return world->paths[a][b].is_cut || world->paths[b][a].is_cut || is_dark(&world->machines[a]) ||
            is_dark(&world->machines[b]);
@@ -89,7 +89,7 @@ static bool is_stuck(const struct peer_source *connection)
     const struct world *world = world_of(connection->from);
     const uint32_t from = index_of(connection->from), to = index_of(connection->to);
     const struct frame *first = STAILQ_FIRST(&connection->frames);
-    return is_silent(world, from, to) ||
+    return wire_is_silent(world, from, to) ||
            (world->paths[from][to].has_small_mtu && first != NULL && first->len > SMALL_MTU);
 }
 
@@ -147,7 +147,7 @@ static void dial(struct peer_wire *wire, uint32_t node)
 {
     struct world *world = world_of(wire);
     const struct process *other = world->machines[node].process;
-    const bool is_unanswered = is_silent(world, index_of(wire), node) ||
+    const bool is_unanswered = wire_is_silent(world, index_of(wire), node) ||
                                (world->is_stormy && prng_chance(&world->prng, SLOW_DIAL_CHANCE));
     wire->nodes[node].try_ns = world->sched.now_ns + (is_unanswered ? DIAL_NS : PAUSE_NS);
     if (is_unanswered)
@@ -226,6 +226,7 @@ static void on_arrival(void *ctx, uint64_t unused)
     if (next != NULL)
         sched_after(sched, next->arrival_ns - min_u64(next->arrival_ns, sched->now_ns), on_arrival,
                     connection, 0);
+    starts_on_frame(from->process->machine, to->process);
     if (!to->callbacks.on_frame(to->callbacks.ctx, connection, span_of(frame->bytes, frame->len)))
         lose(connection);
     free(frame);

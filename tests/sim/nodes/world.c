@@ -17,6 +17,7 @@
 #define HEALTH_NS (40 * SECOND)
 #define END_NS    (120 * SECOND)
 
+static void check_end(struct world *world);
 static void wait_for_none(struct world *world, const uint32_t *count, const char *who);
 static void wait_for_health(struct world *world);
 
@@ -41,7 +42,16 @@ bool world_run(struct world *world, const struct options *options)
     if (world->faults[FAULT_SPLIT])
         splits_begin(world);
     faults_run(world);
+    if (world->totals.open_cases == 0)
+        check_end(world);
+    world->totals.rounds = world->fences.rounds;
+    world->totals.hash = world->trace.hash;
+    world->totals.virtual_ns = world->sched.now_ns;
+    return !world->trace.failed;
+}
 
+static void check_end(struct world *world)
+{
     world->phase = PHASE_DRAIN;
     wait_for_none(world, &world->writers, "writers");
     world_pass(world, SETTLE_NS);
@@ -49,17 +59,13 @@ bool world_run(struct world *world, const struct options *options)
     roles_audit(world);
     wait_for_none(world, &world->actors, "readers");
     wait_for_health(world);
-    world->totals.rounds = world->fences.rounds;
-    world->totals.hash = world->trace.hash;
-    world->totals.virtual_ns = world->sched.now_ns;
-    return !world->trace.failed;
 }
 
 void world_pass(struct world *world, uint64_t ns)
 {
     struct sched *sched = &world->sched;
     const uint64_t until_ns = sched->now_ns + ns;
-    while (!world->trace.failed && sched->count > 0 && sched->heap[0].time_ns <= until_ns)
+    while (!world_has_ended(world) && sched->count > 0 && sched->heap[0].time_ns <= until_ns)
         sched_step(sched);
     sched->now_ns = until_ns;
 }
@@ -68,8 +74,8 @@ void world_pass(struct world *world, uint64_t ns)
  * and get none for another. Runs with `has_workers` have other clients, and no such group. */
 void world_expect_deliveries(struct world *world)
 {
-    if (world->options.has_workers || world->sched.now_ns <= world->delivered_ns + DELIVERY_NS ||
-        roles_have_handled_all(world))
+    if (world_has_ended(world) || world->options.has_workers ||
+        world->sched.now_ns <= world->delivered_ns + DELIVERY_NS || roles_have_handled_all(world))
         return;
     const uint64_t before_ns = world->delivered_ns;
     world_pass(world, DELIVERY_NS);

@@ -6,8 +6,10 @@
  *   faults.c   what breaks, and when
  *   lasting.c  lasting partial failures and overloads, and the oracle of progress
  *   splits.c   an operator who adds buckets, and faults that aim at that split
+ *   starts.c   machines that return empty, and faults that aim at their starts
  *   machine.c  a node: its supervisor, and the turns of its netd
  *   staging.c  the supervisor's part in a split
+ *   empty.c    the supervisor's part in the start of an empty node
  *   replica.c  a bucket's process, and netd's links to it
  *   wire.c     connections between nodes
  *   socket.c   connections of clients
@@ -70,11 +72,12 @@ enum fault_class {
     FAULT_ALL_PAGES,
     FAULT_LARGE_EVENT,
     FAULT_CORRUPT, /* corrupts the sealed segments of one node; as rare as an overload */
-    /* The store gets more buckets. The classes after this one come only with that. */
+    /* The store gets more buckets. The next three classes come only with that. */
     FAULT_SPLIT,
     FAULT_FULL_DISK,
     FAULT_LOST_DISK, /* an empty node with the initial settings replaces a node */
     FAULT_FLIPPED_BIT,
+    FAULT_EMPTY_START, /* needs no split: machines return with empty directories */
     FAULT_CLASSES
 };
 extern const char *const fault_names[FAULT_CLASSES];
@@ -90,6 +93,7 @@ struct options {
 struct totals {
     uint64_t hash, virtual_ns, commands, errors, events, transfers, kills, cuts, stalls;
     uint64_t switches, cancels, rounds, disks, erasures; /* counted in seeds with splits */
+    uint64_t losses, open_cases;                         /* counted in seeds with empty starts */
 };
 
 /* One incarnation of a node's netd. */
@@ -105,6 +109,8 @@ struct process {
     struct buf to_supervisor;
     uint64_t turn_ns; /* when the next turn is scheduled; 0: none is */
     uint64_t turns;
+    struct msg_peer_hello refused; /* the last one that netd has reported, without its texts */
+    uint64_t heard_ns; /* when a frame first came from a node that wasn't emptied; 0: none has */
     bool has_ended;
 };
 
@@ -143,7 +149,10 @@ struct machine {
     struct log log;
     uint64_t clock_ns, skew_ns; /* the offsets of its monotonic clock and of its time of day */
     uint64_t boots, age_ms, format, generation;
-    struct roster roster; /* the durable membership list */
+    uint64_t directory;          /* the number with which the node has joined; 0: it hasn't */
+    uint32_t first_bucket_count; /* the count in its settings */
+    bool is_empty;               /* it has no meta.json, and runs no bucket */
+    struct roster roster;        /* the durable membership list */
     bool is_off, is_disk_full, has_lost_disk;
     bool is_killed; /* while it is off: only its processes are gone, and its kernel answers */
     struct process *process; /* NULL: no netd runs */
@@ -151,6 +160,16 @@ struct machine {
     struct replica *replicas, *staged;
     uint32_t bucket_count, staged_count;
     struct staging staging;
+};
+
+/* What a disk holds while it is out of its machine. The fields are those of struct machine. */
+struct disk_content {
+    uint64_t format, generation, directory;
+    struct roster roster;
+    struct staging staging;
+    struct replica *replicas;
+    uint32_t bucket_count;
+    bool is_placed[BUCKETS_MAX];
 };
 
 /* One direction of the network between two nodes. */
@@ -189,6 +208,24 @@ struct splits {
     bool may_ambush, has_broken_disk, has_lost_data;
 };
 
+enum loss {
+    LOSS_OF_ONE,      /* any one node loses its disk */
+    LOSS_OF_FOUNDERS, /* all founders lose theirs, after all replicas have moved to later members */
+    LOSS_OF_MOUNTS,   /* most or all nodes start without their volumes, which come back later */
+};
+
+/* The settings and the state of a seed with empty starts. All zeros describe any other seed. */
+struct starts {
+    enum loss loss;
+    uint32_t joiners; /* the number of nodes that join the store's founders */
+    uint32_t emptied; /* a bit for each node */
+    bool has_archive, is_archive_silent;
+    /* Once the store runs, its settings may lose bucket.count, and get cluster.bootstrap: false. */
+    bool omits_count, forbids_bootstrap;
+    bool may_ambush;
+    uint64_t births[BUCKETS_MAX]; /* each log's bootstrap id before the loss */
+};
+
 /* The settings and hooks of a simulator that uses these machines. Each function may be NULL. */
 struct shape {
     uint32_t partition_count, factor; /* `factor` is the replication factor */
@@ -216,6 +253,7 @@ struct world {
     struct path paths[MACHINES_MAX][MACHINES_MAX];
     struct oracle oracle;
     struct splits splits;
+    struct starts starts;
     struct fences fences;
     struct buf jobs;      /* owned by queues.c */
     struct buf transfers; /* owned by commits.c */
@@ -236,7 +274,13 @@ struct world {
 
 /* Runs one seed. Returns false after a violation, which world->trace describes. */
 bool world_run(struct world *world, const struct options *options);
-/* Advances virtual time by `ns`, and runs what is due unless the run has failed. */
+/* Tells whether the run has failed, or has met the open case of starts.c. */
+static inline bool world_has_ended(const struct world *world)
+{
+    return world->trace.failed || world->totals.open_cases > 0;
+}
+
+/* Advances virtual time by `ns`, and runs what is due unless the run has ended. */
 void world_pass(struct world *world, uint64_t ns);
 /* Fails the run if the consumer group has unhandled events, and its consumers get none in time.
  * Call this after a period without faults. It may let time pass. */
@@ -251,6 +295,8 @@ static inline uint64_t world_latency(struct world *world)
 void faults_draw(struct world *world);
 /* Lets time pass through all faults of the seed. Afterwards nothing is broken. */
 void faults_run(struct world *world);
+/* Repairs all links and disks. */
+void faults_heal(struct world *world);
 /* Injects one fault of a storm. Returns how long it should last. */
 uint64_t faults_strike(struct world *world, enum fault_class fault, uint32_t node);
 /* Injects FAULT_HUNG_DISK or FAULT_HUNG_READS for hang_ns, or FAULT_SLOW_DISK, which ignores it. */
@@ -279,6 +325,35 @@ void splits_on_moment(struct machine *machine);
  * step. */
 void splits_on_step(struct machine *machine);
 
+/* --- starts.c --- */
+/* Decides whether the seed has empty starts, and then shapes its cluster for them. */
+void starts_draw(struct world *world);
+/* Lets time pass through the loss, until the store is intact again. */
+void starts_run(struct world *world);
+/* May schedule a fault. Call this when an empty node has got its meta.json. */
+void starts_on_birth(struct machine *machine);
+void starts_on_frame(const struct machine *from, struct process *to);
+/* Ends the run if the replica has begun a second log. */
+void starts_judge_replica(const struct replica *replica);
+
+/* Returns the number of nodes that the store begins with. They have the lowest indexes. */
+static inline uint32_t starts_founders(const struct world *world)
+{
+    return world->node_count - world->starts.joiners;
+}
+
+static inline bool starts_is_emptied(const struct starts *starts, uint32_t node)
+{
+    return node < ORACLE_NODES_MAX && (starts->emptied >> node & 1) != 0;
+}
+
+/* --- empty.c --- */
+void empty_init(struct machine *machine);
+/* Decides how an empty node starts. Returns false if it runs no netd yet, because it must join. */
+bool empty_start(struct machine *machine);
+/* netd has refused this hello of a peer with data. */
+void empty_on_refused(struct process *process, const struct msg_peer_hello *hello);
+
 /* --- staging.c --- */
 void staging_init(struct machine *machine);
 void staging_on_plan(struct machine *machine, const struct msg_split_plan *plan);
@@ -297,8 +372,16 @@ void machine_cut_power(struct machine *machine, uint64_t down_ns);
 /* Ends all processes of the machine. They stay down until machine_start. */
 void machine_stop(struct machine *machine, enum node_end end);
 void machine_start(struct machine *machine);
-/* Replaces the node with an empty one, which starts after down_ns. */
-void machine_replace(struct machine *machine, uint64_t down_ns);
+/* Kills all processes, and starts them again soon, as a supervisor that executes itself does. */
+void machine_restart(struct machine *machine);
+/* Replaces the node with an empty one, which starts after down_ns. Returns the old disk. */
+struct disk_content machine_replace(struct machine *machine, uint64_t down_ns);
+/* Puts an old disk in the place of the present one. The node starts after down_ns. */
+void machine_mount(struct machine *machine, const struct disk_content *disk, uint64_t down_ns);
+/* Forgets all that the stopped node has stored. */
+void machine_empty_disk(struct machine *machine);
+/* Replaces the node's replicas by empty ones. */
+void machine_make_buckets(struct machine *machine, uint32_t bucket_count);
 void machine_set_disk_full(struct machine *machine, bool is_full);
 
 /* Returns the number of *slots*, by which netd numbers the buckets and then a split's children. */
@@ -340,6 +423,8 @@ void replica_on_format(struct replica *replica);
 void replica_judge_turn(struct replica *replica);
 
 /* --- wire.c, socket.c --- */
+/* Tells whether nothing passes between two nodes. */
+bool wire_is_silent(const struct world *world, uint32_t a, uint32_t b);
 void wire_on_end(struct peer_wire *wire);
 void sockets_fill_io(struct clients_io *io);
 void sockets_on_end(struct process *process);

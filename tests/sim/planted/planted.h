@@ -193,7 +193,7 @@ enum planted {
     PLANT_REFUSAL_CHANGED,  /* an append is refused with another version than the stream's */
     PLANT_TAIL_DROPPED,     /* a subscriber misses a message with live events */
     PLANT_COUNT,            /* ends the bugs that tests/sim/cluster looks for */
-    /* tests/sim/nodes looks for the next four groups. The first concerns commands. */
+    /* tests/sim/nodes looks for the next five groups. The first concerns commands. */
     PLANT_DOLLAR_TOO_EARLY,    /* XREAD from `$` begins with the last event */
     PLANT_FIRST_GUARD_DROPPED, /* an EXEC on one key forgets a watched stream */
     PLANT_DELIVERY_FORGOTTEN,  /* XREADGROUP leaves nothing pending */
@@ -220,6 +220,10 @@ enum planted {
     PLANT_CLOSED_UNBOUND,     /* a divider closes its log without a bound */
     PLANT_HISTORY_MISSING,    /* a plan adds no history for the children's generation */
     PLANT_GONE_EARLY,         /* an erasure doesn't wait for children and replaced parents */
+    /* Empty nodes, in seeds that have them. */
+    PLANT_ALWAYS_BOOTSTRAP,     /* cluster.bootstrap: false is ignored */
+    PLANT_SILENT_ARCHIVE_EMPTY, /* an archive that doesn't answer counts as empty */
+    PLANT_FOLLOWER_UNLISTED,    /* a node that follows a peer gets no list */
     /* tests/sim/archive looks for the rest. These lie in the core's caller, or in settings. */
     PLANT_NO_REWRITES,  /* the planner isn't told of compaction */
     PLANT_ALL_OWN,      /* every object counts as this log's, whatever its hash chain */
