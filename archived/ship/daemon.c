@@ -245,10 +245,9 @@ static bool choose_key(struct daemon *daemon)
  * reader takes them for a separate store. */
 static bool name_predecessor(struct daemon *daemon)
 {
-    const struct storage_key key =
-        storage_predecessor_key(daemon->plan->next_generation, daemon->plan->generation);
     struct storage *storage = storage_open(daemon->access);
-    const bool is_named = storage_put(storage, key.text, span_str("\n")) == ERR_OK;
+    const bool is_named = storage_write_predecessor(storage, daemon->plan->next_generation,
+                                                    daemon->plan->generation) == ERR_OK;
     if (!is_named)
         memcpy(daemon->error, storage->error, sizeof daemon->error);
     storage_close(storage);

@@ -55,7 +55,7 @@ static struct storage_key key_of_follows(uint64_t generation, const char *name)
     return key;
 }
 
-struct storage_key storage_predecessor_key(uint64_t generation, uint64_t predecessor)
+static struct storage_key key_of_marker(uint64_t generation, uint64_t predecessor)
 {
     return key_of_follows(generation, generation_name(predecessor).text);
 }
@@ -185,9 +185,29 @@ enum err storage_read_predecessor(struct storage *storage, uint64_t generation,
     struct buf found = {0};
     const enum err err =
         storage_list(storage, key_of_follows(generation, "").text, on_predecessor, &found);
+    uint64_t oldest = GENERATION_NONE;
+    for (size_t i = 0; i < BUF_COUNT(uint64_t, &found); i++)
+        oldest = min_u64(oldest, BUF_ITEMS(uint64_t, &found)[i]);
     if (err == ERR_OK)
-        *ret_predecessor = found.len > 0 && load_u64(found.ptr) < generation ? load_u64(found.ptr)
-                                                                             : GENERATION_NONE;
+        *ret_predecessor = oldest < generation ? oldest : GENERATION_NONE;
+    buf_release(&found);
+    return err;
+}
+
+/* The new marker comes first, so that an interruption leaves two true ones rather than none. */
+enum err storage_write_predecessor(struct storage *storage, uint64_t generation,
+                                   uint64_t predecessor)
+{
+    struct buf found = {0};
+    enum err err =
+        storage_list(storage, key_of_follows(generation, "").text, on_predecessor, &found);
+    if (err == ERR_OK && predecessor != GENERATION_NONE)
+        err = storage_put(storage, key_of_marker(generation, predecessor).text, span_str("\n"));
+    for (size_t i = 0; i < BUF_COUNT(uint64_t, &found) && err == ERR_OK; i++) {
+        const uint64_t named = BUF_ITEMS(uint64_t, &found)[i];
+        if (named != predecessor)
+            err = storage_remove(storage, key_of_marker(generation, named).text);
+    }
     buf_release(&found);
     return err;
 }

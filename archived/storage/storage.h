@@ -67,9 +67,6 @@ void storage_close(struct storage *storage);
 struct storage_key storage_key(uint64_t generation, uint32_t bucket, const char *name);
 struct storage_key storage_object_key(uint64_t generation, uint32_t bucket,
                                       const struct object_name *name);
-/* Returns GENERATION/follows/PREDECESSOR, the marker which records that a split has made the
- * generation from that predecessor. */
-struct storage_key storage_predecessor_key(uint64_t generation, uint64_t predecessor);
 
 /* The functions below count their requests, and retry them if the storage is_patient. */
 enum err storage_put(struct storage *storage, const char *key, struct span bytes) MUST_CHECK;
@@ -92,6 +89,10 @@ enum err storage_read_buckets(struct storage *storage, uint64_t generation,
  */
 enum err storage_read_predecessor(struct storage *storage, uint64_t generation,
                                   uint64_t *ret_predecessor) MUST_CHECK;
+/* Makes GENERATION/follows/PREDECESSOR the generation's only marker. GENERATION_NONE leaves none.
+ */
+enum err storage_write_predecessor(struct storage *storage, uint64_t generation,
+                                   uint64_t predecessor) MUST_CHECK;
 /* Replaces *generations by those (uint64_t) that have an object or name a predecessor, the oldest
  * first. */
 enum err storage_read_generations(struct storage *storage, struct buf *generations) MUST_CHECK;

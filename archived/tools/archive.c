@@ -79,19 +79,34 @@ static bool choose_among_splits(struct archive *archive, const uint64_t *all, si
         return archive_fail(archive);
     if (predecessor == GENERATION_NONE)
         return true;
-    struct generation_facts *facts = calloc(count, sizeof *facts);
-    ASSERT(facts != NULL);
-    bool is_read = true;
-    for (size_t i = 0; i < count && is_read; i++)
-        is_read = archive_read_facts(archive, all[i], &facts[i]);
-    archive_forget(archive);
+    struct buf facts = {0};
+    const bool is_read = archive_read_succession(archive, &facts);
     if (is_read)
-        *ret_chosen = succession_choose(facts, count, task->until, task->all);
+        *ret_chosen =
+            succession_choose(BUF_ITEMS(struct generation_facts, &facts),
+                              BUF_COUNT(struct generation_facts, &facts), task->until, task->all);
     if (*ret_chosen != GENERATION_NONE && *ret_chosen != all[count - 1] &&
         task->task != ARCHIVE_TASK_DESCRIBE)
         fprintf(stderr, "sierradb: taking the generation %s, from before a split\n",
                 generation_name(*ret_chosen).text);
-    free(facts);
+    buf_release(&facts);
+    return is_read;
+}
+
+bool archive_read_succession(struct archive *archive, struct buf *facts)
+{
+    struct buf found = {0};
+    bool is_read =
+        storage_read_generations(archive->storage, &found) == ERR_OK || archive_fail(archive);
+    const size_t count = is_read ? BUF_COUNT(uint64_t, &found) : 0;
+    buf_append_zeros(facts, count * sizeof(struct generation_facts));
+    struct generation_facts *all = BUF_ITEMS(struct generation_facts, facts);
+    for (size_t i = 0; i < count && is_read; i++)
+        is_read = archive_read_facts(archive, BUF_ITEMS(uint64_t, &found)[i], &all[i]);
+    if (is_read)
+        succession_bridge(all, count);
+    archive_forget(archive);
+    buf_release(&found);
     return is_read;
 }
 
@@ -106,6 +121,7 @@ bool archive_read_facts(struct archive *archive, uint64_t generation,
     if (!archive_list(archive))
         return false;
     facts.cut = archive_cut(archive);
+    facts.bucket_count = archive->bucket_count;
     for (uint32_t bucket = 0; bucket < archive->bucket_count; bucket++) {
         const struct listing *listing = &archive->listings[bucket];
         for (size_t i = 0; i < listing_count(listing); i++)

@@ -29,6 +29,9 @@ bool archive_choose(struct archive *archive);
 /* Switches the archive to this generation, lists it, and finds its predecessor and its cuts. */
 bool archive_read_facts(struct archive *archive, uint64_t generation,
                         struct generation_facts *ret_facts);
+/* Fills *facts with a struct generation_facts for each generation, the oldest first. Gaps in their
+ * succession are bridged. */
+bool archive_read_succession(struct archive *archive, struct buf *facts);
 /* Lists all buckets of archive->generation. bucket_count becomes the least power of two that covers
  * their folders. */
 bool archive_list(struct archive *archive);

@@ -219,7 +219,7 @@ static bool is_cancelled(const struct msg_archive_task *task, const struct gener
 }
 
 /* Nobody writes to the generations that a split has ended, so those needn't be quiet first. */
-static bool may_remove(struct archive *archive, struct summary *ret_summary)
+static bool may_remove(struct archive *archive, struct buf *succession, struct summary *ret_summary)
 {
     const struct msg_archive_task *task = archive->task;
     struct summary own;
@@ -227,7 +227,8 @@ static bool may_remove(struct archive *archive, struct summary *ret_summary)
         return refuse("this node writes to that generation");
     if (task->is_plan_open != 0 && task->generation == task->next_generation)
         return refuse("a split writes to that generation: see `sierradb cluster status`");
-    if (!archive_choose(archive) || !summarise(archive, task->generation, ret_summary))
+    if (!archive_choose(archive) || !archive_read_succession(archive, succession) ||
+        !summarise(archive, task->generation, ret_summary))
         return false;
     if (is_cancelled(task, &ret_summary->facts))
         return true;
@@ -239,12 +240,10 @@ static bool may_remove(struct archive *archive, struct summary *ret_summary)
     if (own.lacks_key)
         return refuse("the configured keys don't open this node's own generation, so the other one "
                       "may be the only backup: see `sierradb archive list`");
-    uint64_t ancestor = own.facts.predecessor;
-    while (ancestor != GENERATION_NONE && ancestor != task->generation) {
-        if (storage_read_predecessor(archive->storage, ancestor, &ancestor) != ERR_OK)
-            return archive_fail(archive);
-    }
-    return ancestor == task->generation || ret_summary->age_ms >= QUIET_MS_MIN ||
+    return succession_descends(BUF_ITEMS(struct generation_facts, succession),
+                               BUF_COUNT(struct generation_facts, succession), task->own_generation,
+                               task->generation) ||
+           ret_summary->age_ms >= QUIET_MS_MIN ||
            refuse("that generation was written to in the last hour: stop its store, and wait");
 }
 
@@ -281,12 +280,26 @@ static bool remove_members(struct archive *archive, struct progress *progress)
     return true;
 }
 
-/* The marker goes last, or what an interruption leaves would look like a store of its own. */
-static bool remove_marker(struct archive *archive, uint64_t predecessor)
+/* Takes the generation out of the chain of markers, at each step of which the store stays one. Its
+ * own marker goes last, or what an interruption leaves would look like a store of its own. */
+static bool unlink_generation(struct archive *archive, const struct buf *succession)
 {
-    const struct storage_key key = storage_predecessor_key(archive->generation, predecessor);
-    return predecessor == GENERATION_NONE || storage_remove(archive->storage, key.text) == ERR_OK ||
-           archive_fail(archive);
+    const struct generation_facts *all = BUF_ITEMS(struct generation_facts, succession);
+    const size_t count = BUF_COUNT(struct generation_facts, succession);
+    enum err err = ERR_OK;
+    size_t gone = 0;
+    while (gone < count && all[gone].generation != archive->generation)
+        gone++;
+    /* The oldest generation leaves no gap. An unfinished split must keep a marker of some kind. */
+    for (size_t i = gone + 1; gone > 0 && i < count && err == ERR_OK; i++) {
+        if (all[i].predecessor == archive->generation &&
+            (all[gone].predecessor != GENERATION_NONE || !succession_is_staged(&all[i])))
+            err = storage_write_predecessor(archive->storage, all[i].generation,
+                                            all[gone].predecessor);
+    }
+    if (err == ERR_OK)
+        err = storage_write_predecessor(archive->storage, archive->generation, GENERATION_NONE);
+    return err == ERR_OK || archive_fail(archive);
 }
 
 /* A split may be cancelled before its first upload. The node's own generation must be there, or
@@ -305,23 +318,33 @@ static bool is_never_uploaded(struct archive *archive)
     return is_read && has_own && !has_wanted;
 }
 
-int generations_remove(struct archive *archive)
+static bool remove_all(struct archive *archive, const struct buf *succession,
+                       struct summary *summary)
 {
-    struct summary summary;
     struct progress progress;
-    if (archive->task->ends_split != 0 && is_never_uploaded(archive))
-        return EXIT_SUCCESS;
-    if (!may_remove(archive, &summary))
-        return EXIT_FAILURE;
     archive->storage->writes = true; /* the next listing removes unfinished files */
-    bool is_removed = summarise(archive, archive->task->generation, &summary);
-    progress_begin(&progress, "remove", summary.bytes);
+    bool is_removed = summarise(archive, archive->task->generation, summary);
+    progress_begin(&progress, "remove", summary->bytes);
     is_removed = is_removed && remove_members(archive, &progress);
     for (uint32_t i = 0; i < archive->bucket_count && is_removed; i++)
         is_removed = remove_bucket(archive, i, &progress);
-    if (!is_removed || !remove_marker(archive, summary.facts.predecessor))
-        return EXIT_FAILURE;
+    if (!is_removed || !unlink_generation(archive, succession))
+        return false;
     progress_end(&progress);
+    return true;
+}
+
+int generations_remove(struct archive *archive)
+{
+    struct summary summary;
+    struct buf succession = {0};
+    if (archive->task->ends_split != 0 && is_never_uploaded(archive))
+        return EXIT_SUCCESS;
+    const bool is_removed =
+        may_remove(archive, &succession, &summary) && remove_all(archive, &succession, &summary);
+    buf_release(&succession);
+    if (!is_removed)
+        return EXIT_FAILURE;
     if (archive->task->json && archive->task->ends_split != 0)
         return EXIT_SUCCESS; /* `cluster buckets` has printed its one line of JSON. */
     if (archive->task->json)
