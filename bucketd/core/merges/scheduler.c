@@ -160,7 +160,8 @@ static uint64_t start_merge(struct scheduler *scheduler, uint64_t now_ns)
 {
     const struct scheduler_config *config = &scheduler->config;
     struct retry *retry = &scheduler->merge_retry;
-    const uint64_t due_ns = max_u64(retry->due_ns, merge_pace_due_ns(config->pace, config->class));
+    const uint64_t paced_ns = merge_pace_due_ns(config->pace, config->class);
+    const uint64_t due_ns = max_u64(retry->due_ns, scheduler->hurries ? 0 : paced_ns);
     if (now_ns < due_ns)
         return due_ns;
     const enum err err = try_start(scheduler, &scheduler->ops->merge, now_ns);

@@ -79,6 +79,7 @@ struct scheduler {
     bool has_leftovers;                   /* The owner sets this, while no job runs. */
     struct retry sweep_retry;
     struct retry merge_retry; /* The owner reports a success when it has a complete file. */
+    bool hurries;             /* While the owner sets this, a merge doesn't wait for its rate. */
     bool is_checking;
     uint64_t check_ns;
 

@@ -116,6 +116,13 @@ uint64_t run_jobs_turn(struct run_jobs *jobs, uint64_t now_ns, bool may_merge)
     return scheduler_turn(&jobs->scheduler, now_ns, may_merge && are_wanted);
 }
 
+bool run_jobs_close_file(struct run_jobs *jobs)
+{
+    if (jobs->merge != NULL)
+        jobs->merge->is_closing = jobs->scheduler.hurries = true;
+    return jobs->merge == NULL;
+}
+
 void run_jobs_erase(struct run_jobs *jobs, const struct erasures *erasures, uint64_t segment,
                     uint64_t bytes_per_s)
 {
@@ -398,6 +405,7 @@ static void end_merge(struct run_jobs *jobs, bool leaves_files)
     jobs->scheduler.has_leftovers |= leaves_files;
     run_merge_free(jobs->merge);
     jobs->merge = NULL;
+    jobs->scheduler.hurries = false;
     jobs->merged_hash = 0;
     runs_drop_empty_output(jobs->config.runs);
 }

@@ -56,6 +56,9 @@ void run_jobs_set_content(struct run_jobs *jobs, enum run_content content);
 /* Reports the backlog to the rate limiter, and returns the result of scheduler_turn. */
 uint64_t run_jobs_turn(struct run_jobs *jobs, uint64_t now_ns, bool may_merge);
 
+/* Makes the current merge complete its file now, so that a compaction doesn't cost it that work.
+ * Returns true once no file is open. */
+bool run_jobs_close_file(struct run_jobs *jobs);
 /* Begins to take these events out of all runs, at the compaction's own rate. The set is borrowed,
  * and may grow meanwhile, but not shrink. `segment` has all of the events, or is RUNS_ANY_SEGMENT.
  * Once calls for single segments have cost a compaction more than rebuilding the runs would, the

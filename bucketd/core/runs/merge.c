@@ -118,7 +118,8 @@ enum err run_merge_piece(struct run_merge *merge, struct disk *disk, uint64_t by
         err = merge->is_cancelled ? ERR_AGAIN : merge_hash(merge, disk, hash);
         hash = lowest_hash(merge);
         merge->read_bytes = bytes_read(merge) - before;
-        is_full = run_writer_is_full(&merge->writer, merge->settings.file_bytes);
+        is_full =
+            merge->is_closing || run_writer_is_full(&merge->writer, merge->settings.file_bytes);
     }
     if (err != ERR_OK)
         return err;

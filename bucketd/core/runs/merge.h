@@ -27,6 +27,7 @@ struct merge_input {
 struct run_merge {
     struct run_settings settings;
     atomic_bool is_cancelled; /* Once this is set, a running piece fails soon. */
+    atomic_bool is_closing;   /* Once this is set, a piece completes the file after one hash. */
     struct run_writer writer;
     struct buf streams; /* struct joined (merge.c): the streams with the current hash */
 

@@ -69,8 +69,10 @@ struct split {
     const char *failure;            /* why this staged replica can't go on; NULL: it can */
     struct msg_split_progress told; /* the progress that netd knows */
     bool has_told;
-    uint64_t copied_segments; /* the number of segments when the copy was complete; 0 until then */
-    bool has_merged;          /* merges have since covered the sealed ones among them */
+    /* The wait for merges (stage.c). Its fields are 0 until the copy is complete. */
+    uint64_t awaited_end, awaited_count; /* the segments that merges are to cover */
+    uint64_t first_round;                /* how many rounds of compaction had begun before */
+    bool has_merged;                     /* The wait is over. */
 };
 
 /* Whether the event loop must call these files. Without a split, this test is their only cost. */

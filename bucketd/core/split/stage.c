@@ -8,8 +8,11 @@
  * has committed everything.
  *
  * Reads are slow until merges have covered the copied segments with sorted runs and lookup tables,
- * so READY waits for that. Segments that follow the copy needn't be covered, because merges may
- * never rest while clients append. netd says with `is_near` that the copy is complete everywhere.
+ * so READY waits for that, from when netd says with `is_near` that the copy is complete everywhere.
+ * The wait always ends, because slow reads are better than a split without end:
+ * - Segments that follow the copy count only if merges are far behind, and are catching up.
+ * - Compaction pauses merges, and may drop their files again and again. So the wait ends when it
+ *   has begun ROUNDS_MAX passes, between which merges have had their turn.
  *
  * After the switch, recovery reads the newest segment of each child while clients wait. So once
  * those merges are done, the replica begins a new segment whenever its own exceeds LEAVE_BYTES. */
@@ -20,7 +23,9 @@
 /* A divider is near its parent if it has had all committed entries so recently. */
 #define NEAR_NS_MAX (2000 * NS_PER_MS)
 #define LOOK_NS     (500 * NS_PER_MS)
+#define ROUNDS_MAX  2U
 
+static void await_merges(struct split *split, struct stage_merges merges);
 static bool is_divider(const struct split *split);
 static enum split_stage judge(struct split *split, uint64_t now_ns, struct stage_merges merges);
 static uint64_t permille(const struct split *split);
@@ -30,10 +35,8 @@ uint64_t stage_turn(struct split *split, uint64_t now_ns, struct stage_merges me
 {
     struct events *events = split->events;
     const struct lsn end = wal_durable(events->wal);
-    if (split->heard.is_near && split->copied_segments == 0)
-        split->copied_segments = wal_segment(events->wal) + 1;
-    split->has_merged |= split->copied_segments > 0 && events->segments->sealing == 0 &&
-                         merges.covered >= split->copied_segments - 1;
+    if (!split->has_merged && (split->heard.is_near || split->awaited_end > 0))
+        await_merges(split, merges);
     if (split->heard.is_near && split->has_merged && !split_is_fenced(split->heard.step) &&
         end.offset > LEAVE_BYTES && end.segment == wal_segment(events->wal))
         (void)wal_leave(events->wal);
@@ -47,6 +50,26 @@ uint64_t stage_turn(struct split *split, uint64_t now_ns, struct stage_merges me
                     .closed_step = stage != STAGE_FAILED ? divider_closed_step(split) : 0,
                     .failure = span_str(split->failure != NULL ? split->failure : "")});
     return now_ns + LOOK_NS;
+}
+
+/* The newest segment isn't sealed, so no merge covers it. */
+static void await_merges(struct split *split, struct stage_merges merges)
+{
+    const struct events *events = split->events;
+    const uint64_t end = wal_segment(events->wal) + 1;
+    const uint64_t round = events->deletions->waiting.round;
+    if (split->awaited_end == 0) {
+        split->awaited_end = split->awaited_count = end;
+        split->first_round = round;
+    }
+    if (round - split->first_round >= ROUNDS_MAX) {
+        split->has_merged = true;
+    } else if (events->segments->sealing == 0 && merges.covered >= split->awaited_end - 1) {
+        const uint64_t added = end - min_u64(end, split->awaited_end);
+        split->has_merged = !merges.are_behind || added >= split->awaited_count;
+        split->awaited_end = end;
+        split->awaited_count = added;
+    }
 }
 
 static bool is_divider(const struct split *split)
@@ -74,8 +97,7 @@ static enum split_stage judge(struct split *split, uint64_t now_ns, struct stage
         return STAGE_COPYING;
     const bool restarts_quickly =
         wal_durable(events->wal).offset <= READY_BYTES_MAX && events->segments->sealing == 0;
-    const bool reads_quickly =
-        (split->has_merged || merges.covered == UINT64_MAX) && !merges.are_behind;
+    const bool reads_quickly = split->has_merged || merges.covered == UINT64_MAX;
     return restarts_quickly && reads_quickly ? STAGE_READY : STAGE_NEAR;
 }
 
