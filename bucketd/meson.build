@@ -63,7 +63,7 @@ bucket_core_sources = [
   'core/repair/sample.c', 'core/repair/scope.c',
   'core/repair/aside.c', 'core/repair/build.c', 'core/repair/segment_compaction.c', 'core/repair/lend.c',
   'core/repair/notes.c', 'core/repair/purge.c', 'core/repair/reclaim.c',
-  'core/repair/reclaim_job.c', 'core/repair/reclaim_plan.c',
+  'core/repair/reclaim_job.c', 'core/repair/reclaim_plan.c', 'core/repair/reclaim_timing.c',
   'core/repair/unreadable.c',
   'core/repair/repair.c', 'core/repair/rewrite.c', 'core/repair/salvage.c', 'core/repair/scrub.c',
   'core/repair/staged.c',

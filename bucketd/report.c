@@ -172,6 +172,7 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
         .erased_idx = r.erased_idx,
         .erasing_ms = r.erasing_ms,
         .divided_idx = r.divided_idx,
+        .heritage_idx = r.heritage_idx,
         .rivalry = r.rivalry,
         .bytes = r.bytes,
         .stall = r.stall,

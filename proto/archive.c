@@ -185,3 +185,56 @@ uint64_t erased_idx_everywhere(const struct msg_cluster_reply *cluster, uint64_t
         idx = min_u64(idx, erased_idx_on(cluster, &node, bucket));
     return idx == UINT64_MAX ? 0 : idx;
 }
+
+/* A replica that is still being filled knows only the erasures that it has received. */
+uint64_t inherited_idx(const struct msg_cluster_reply *cluster, uint64_t bucket)
+{
+    struct rec_report_replica replica;
+    uint64_t idx = 0;
+    for (struct span list = cluster->replicas;
+         rec_next_report_replica(&list, &replica) == ERR_OK;) {
+        if (replica.bucket == bucket)
+            idx = max_u64(idx, replica.divided_idx);
+    }
+    return idx;
+}
+
+/* An unreachable node's last report counts here. Otherwise any node that is down would hold back
+ * the receipts of all buckets, however long ago they were divided. */
+bool inherited_wait_for_node(const struct msg_cluster_reply *cluster,
+                             const struct rec_report_node *node)
+{
+    struct rec_report_replica replica;
+    for (struct span list = cluster->replicas;
+         rec_next_report_replica(&list, &replica) == ERR_OK;) {
+        if (replica.node == node->node && replica.erased_idx == 0)
+            return node->removed == 0 || node->alive;
+    }
+    return false;
+}
+
+/* The archive's progress rises object by object, and must reach a bucket's heritage_idx. That of
+ * any replica will do, and the lowest stays when a new replica comes. */
+bool inherited_wait_for_archive(const struct msg_cluster_reply *cluster, uint64_t *ret_waits)
+{
+    uint64_t wanted[BUCKET_COUNT_MAX] = {0};
+    struct rec_report_replica replica;
+    if (!archive_is_on(cluster))
+        return false;
+    for (struct span list = cluster->replicas;
+         rec_next_report_replica(&list, &replica) == ERR_OK && replica.bucket < BUCKET_COUNT_MAX;) {
+        uint64_t *idx = &wanted[replica.bucket];
+        if (replica.heritage_idx != 0 && (*idx == 0 || replica.heritage_idx < *idx))
+            *idx = replica.heritage_idx;
+    }
+    for (uint64_t bucket = 0; bucket < BUCKET_COUNT_MAX; bucket++) {
+        struct rec_shipped_bucket shipped = {.waits = ARCHIVE_WAIT_LEADER};
+        if (wanted[bucket] != 0)
+            (void)archive_find_bucket(cluster, bucket, &shipped);
+        if (shipped.erased_idx < wanted[bucket]) {
+            *ret_waits = shipped.waits;
+            return true;
+        }
+    }
+    return false;
+}

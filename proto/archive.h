@@ -99,3 +99,15 @@ uint64_t erased_idx_on(const struct msg_cluster_reply *cluster, const struct rec
                        uint64_t bucket);
 /* Returns the lowest erased_idx_on of all nodes, or 0 if no replica counts. */
 uint64_t erased_idx_everywhere(const struct msg_cluster_reply *cluster, uint64_t bucket);
+
+/* An erasure is *inherited* if it was made in a bucket that has been divided since. It concerns all
+ * children of that bucket, and each of them reports an erased_idx of 0 until it has done its part.
+ * Nothing records which buckets are siblings, so such an erasure waits for every bucket. */
+
+/* Returns the bucket's last inherited erasure (proto/receipts.h), or 0. */
+uint64_t inherited_idx(const struct msg_cluster_reply *cluster, uint64_t bucket);
+/* Whether inherited erasures wait for a replica on this node. */
+bool inherited_wait_for_node(const struct msg_cluster_reply *cluster,
+                             const struct rec_report_node *node);
+/* Whether inherited erasures wait for the archive. *ret_waits is then an enum archive_wait. */
+bool inherited_wait_for_archive(const struct msg_cluster_reply *cluster, uint64_t *ret_waits);

@@ -399,10 +399,10 @@ void bucket_get_replica_state(const struct bucket *bucket, struct replica_state 
     damaged |= raft_is_alone(bucket->raft) && deletions_lack_some(&bucket->deletions);
     damaged |= bucket->repairer != NULL && repairer_is_stuck(bucket->repairer);
     ret_state->holed = bucket->segments.holed || bucket->segments.lacks_data || damaged;
-    /* The file that a repair builds may have erased content of other replicas. */
-    ret_state->erased_idx = repair_waits(bucket) ? 0 : bucket->deletions.done.idx;
+    ret_state->erased_idx = deleting_erased_idx(bucket);
     ret_state->erasing_ms = bucket->deletions.since_ms;
     ret_state->divided_idx = bucket->ledger.committed.divided_idx;
+    ret_state->heritage_idx = bucket->deletions.done.heritage_idx;
     ret_state->age_delay_s = aging_delay_ms(&bucket->writer) / 1000;
 }
 

@@ -160,3 +160,5 @@ void deleting_init(struct bucket *bucket);
 void deleting_open(struct bucket *bucket);
 /* Returns the next wanted time. */
 uint64_t deleting_turn(struct bucket *bucket, uint64_t now);
+/* Returns the entry up to which this replica has carried out the erasures, or 0. */
+uint64_t deleting_erased_idx(const struct bucket *bucket);

@@ -14,6 +14,7 @@
 #define ERASURES_DEFAULT    1000000U
 
 static bool check_done(struct bucket *bucket);
+static uint64_t heritage_of(const struct bucket *bucket);
 static void note_any(struct bucket *bucket, uint64_t now);
 static void on_erased(void *ctx, uint64_t idx);
 static bool is_whole(void *ctx);
@@ -119,6 +120,7 @@ uint64_t deleting_turn(struct bucket *bucket, uint64_t now)
 {
     if (bucket->deletions.has_any && !bucket->has_noted_any)
         note_any(bucket, now);
+    bucket->deletions.heritage = heritage_of(bucket);
     const bool repairs = repair_waits(bucket);
     const uint64_t reload_ns = reload(bucket, now);
     const uint64_t next =
@@ -129,6 +131,22 @@ uint64_t deleting_turn(struct bucket *bucket, uint64_t now)
     if (bucket->segments.sealing <= SEALING_MAX)
         wal_go_on_leaving(bucket->wal);
     return min_u64(next, reload_ns);
+}
+
+/* The file that a repair builds may have erased content of other replicas. A divided log reports 0
+ * until its heritage is carried out, which holds back the erasures that went to its siblings. */
+uint64_t deleting_erased_idx(const struct bucket *bucket)
+{
+    const struct erased *done = &bucket->deletions.done;
+    return repair_waits(bucket) || done->heritage != heritage_of(bucket) ? 0 : done->idx;
+}
+
+/* A split marks how far it has copied, and a restore marks erasures. A split's child can't know
+ * whether its siblings got erasures, and so erases once in any case, when its copy is complete. */
+static uint64_t heritage_of(const struct bucket *bucket)
+{
+    const struct groups *marks = &bucket->ledger.committed;
+    return bucket->config.staged_plan != 0 ? 0 : marks->copied + marks->divided_idx;
 }
 
 /* Blocks the thread, but only once in a log's life. After a failure, a later turn tries again. */

@@ -92,7 +92,7 @@ static void release(struct division *division)
 {
     for (uint32_t i = 0; i < division->task->child_count; i++) {
         struct child *child = &division->children[i];
-        child->own->has_marks = child->share.has_marks;
+        child->own->has_marks = child->share.marked_idx != 0;
         rewrite_release(&child->rewrite);
         free(child->next.state.next_seq);
         share_release(&child->share);
@@ -164,6 +164,7 @@ static enum err divide_entry(struct division *division, const struct wal_entry *
     if (wal_record_read(entry->bytes, &(struct wal_point){0}, &record) != NULL)
         return ERR_CORRUPT;
     division->high = max_u64(division->high, record.position);
+    const bool is_heritage = division->task->marks_erasures && share_is_heritage(entry);
     enum err err = ERR_OK;
     for (uint32_t i = 0; err == ERR_OK && i < division->task->child_count; i++) {
         struct child *child = &division->children[i];
@@ -173,6 +174,8 @@ static enum err divide_entry(struct division *division, const struct wal_entry *
             err = add_config(division, child, entry);
         else
             err = share_entry(&child->share, entry, head->term);
+        if (err == ERR_OK && is_heritage)
+            err = share_mark_heritage(&child->share, head->term);
     }
     return err;
 }

@@ -23,7 +23,7 @@ struct division_task {
     uint64_t last_idx;
     struct division_child *children; /* may be a subset of the parent's children */
     uint32_t child_count;
-    bool marks_erasures; /* Write a CHANGE_DIVIDED before each erasure. */
+    bool marks_erasures; /* Each erasure gets a CHANGE_DIVIDED, in every child. */
     /* Reports progress: `bytes` of the parent's files were read since the last call. May be
      * NULL. */
     void (*on_read)(void *ctx, uint64_t bytes);

@@ -77,6 +77,7 @@ static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t
         out.erased_idx = local->last.erased_idx;
         out.erasing_ms = local->last.erasing_ms;
         out.divided_idx = local->last.divided_idx;
+        out.heritage_idx = local->last.heritage_idx;
         out.merge_lag = local->last.merge_lag;
         out.age_delay_s = local->last.age_delay_s;
     }

@@ -128,6 +128,7 @@ void view_hear(struct cluster_view *view, uint64_t node, const struct rec_gossip
     r->erased_idx = heard->erased_idx;
     r->erasing_ms = heard->erasing_ms;
     r->divided_idx = heard->divided_idx;
+    r->heritage_idx = heard->heritage_idx;
     r->state = heard->state;
     r->role = heard->role;
     r->term = heard->term;

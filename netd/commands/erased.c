@@ -6,13 +6,14 @@
  *
  * A *receipt* is the index of the erasure's entry in its bucket's log. Dividing buckets renumbers
  * their logs, so receipt_of reports 0 until `divided_idx`, the last erasure from before the
- * division, is gone. From then on it adds an offset that lies above all earlier receipts. */
+ * division, is gone, also from the bucket's siblings. From then on it adds an offset that lies
+ * above all earlier receipts. */
 #include "common/partition_map.h"
 #include "netd/commands/command.h"
 #include "proto/archive.h"
 #include "proto/receipts.h"
 
-static uint64_t find_divided_idx(struct span replicas, uint32_t bucket);
+static bool do_inherited_wait(const struct msg_cluster_reply *cluster);
 
 enum handled cmd_eerased(struct request *request, struct args *args)
 {
@@ -30,8 +31,10 @@ enum handled cmd_eerased(struct request *request, struct args *args)
     const uint32_t bucket = bucket_of(key.partition, config->bucket.count);
     struct rec_shipped_bucket shipped = {.erased_idx = archive_is_on(&cluster) ? 0 : UINT64_MAX};
     (void)archive_find_bucket(&cluster, bucket, &shipped);
-    const uint64_t idx = min_u64(erased_idx_everywhere(&cluster, bucket), shipped.erased_idx);
-    const uint64_t divided_idx = find_divided_idx(report.replicas, bucket);
+    uint64_t idx = min_u64(erased_idx_everywhere(&cluster, bucket), shipped.erased_idx);
+    const uint64_t divided_idx = inherited_idx(&cluster, bucket);
+    if (divided_idx != 0 && do_inherited_wait(&cluster))
+        idx = 0;
     struct buf *out = request_out(request);
     resp_map(out, request->proto, 2);
     resp_bulk_str(out, "partition");
@@ -41,15 +44,14 @@ enum handled cmd_eerased(struct request *request, struct args *args)
     return HANDLED_DONE;
 }
 
-/* Returns the highest divided_idx among the bucket's replicas. One that is still being filled knows
- * only the erasures that it has received. */
-static uint64_t find_divided_idx(struct span replicas, uint32_t bucket)
+/* Whether erasures from before a division still wait for any bucket (proto/archive.h). */
+static bool do_inherited_wait(const struct msg_cluster_reply *cluster)
 {
-    uint64_t divided_idx = 0;
-    for (struct rec_report_replica replica;
-         rec_next_report_replica(&replicas, &replica) == ERR_OK;) {
-        if (replica.bucket == bucket)
-            divided_idx = max_u64(divided_idx, replica.divided_idx);
+    struct rec_report_node node;
+    uint64_t waits;
+    for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
+        if (inherited_wait_for_node(cluster, &node))
+            return true;
     }
-    return divided_idx;
+    return inherited_wait_for_archive(cluster, &waits);
 }

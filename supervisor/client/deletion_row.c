@@ -3,7 +3,8 @@
  * with the command that would repeat the deletion.
  *
  * An erasure is "gone" once every node and the archive have erased up to its log entry, and
- * otherwise "waits" for those that haven't. A trim erases nothing, and gets no such verdict. */
+ * otherwise "waits" for those that haven't. One from before a division of the buckets also waits
+ * for the other buckets (proto/archive.h). A trim erases nothing, and gets no such verdict. */
 #include "supervisor/client/deletion_row.h"
 
 #include "common/assert.h"
@@ -99,12 +100,17 @@ void deletion_row_judge(json_t *row, const struct msg_cluster_reply *cluster, ui
     const uint64_t bucket =
         bucket_of((uint32_t)number_of(row, "partition"), (uint32_t)bucket_count);
     const uint64_t entry = receipt_idx((uint64_t)number_of(row, "entry"));
+    const bool is_inherited = entry <= inherited_idx(cluster, bucket);
     const char *archive = find_archive_wait(cluster, bucket, entry);
+    uint64_t waits;
+    if (archive == NULL && is_inherited && inherited_wait_for_archive(cluster, &waits))
+        archive = archive_wait_text(waits);
     json_t *waits_for = json_array();
     struct span nodes = cluster->nodes;
     struct rec_report_node node;
     while (rec_next_report_node(&nodes, &node) == ERR_OK) {
-        if (erased_idx_on(cluster, &node, bucket) < entry)
+        if (erased_idx_on(cluster, &node, bucket) < entry ||
+            (is_inherited && inherited_wait_for_node(cluster, &node)))
             json_array_append_new(waits_for, json_pack("{s:I, s:b}", "node", (json_int_t)node.node,
                                                        "away", !node.alive));
     }

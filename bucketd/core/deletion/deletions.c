@@ -326,6 +326,8 @@ void deletions_begin_round(struct deletions *deletions, struct erased *ret_goal)
     ret_goal->planned_end = deletions->done.planned_end;
     ret_goal->minds_tags = deletions->done.minds_tags;
     ret_goal->stamp = deletions->done.stamp;
+    ret_goal->heritage = deletions->done.heritage;
+    ret_goal->heritage_idx = deletions->done.heritage_idx;
     buf_append_span(&ret_goal->versions, buf_span(&deletions->lengths));
     buf_append_zeros(&ret_goal->versions, slots * sizeof(uint64_t) - deletions->lengths.len);
     buf_append_span(&ret_goal->fingerprints, buf_span(&deletions->fingerprints));

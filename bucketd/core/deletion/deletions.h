@@ -10,7 +10,12 @@
  * (repair/reclaim.h).
  *
  * If an event of `$deletions` can't be read, nobody knows what it erases. All earlier events of its
- * partition that have content are then *withheld*: reading them fails, and no round is recorded. */
+ * partition that have content are then *withheld*: reading them fails, and no round is recorded.
+ *
+ * An erasure also takes the hidden copies of other events out of its whole bucket. When a bucket is
+ * divided (split/share.h), the erasure's record goes to one child, but every child has such copies.
+ * So a divided log has a *heritage*: a number that is 0 in other logs, and changes with each mark
+ * of a division. A round erases if the last one has seen another heritage. */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
@@ -60,6 +65,7 @@ struct deletions {
     uint64_t newer_ms;  /* the same, among the erasures since the last round began */
     uint64_t newer;     /* the events of `$deletions` since the last round began */
     bool incomplete;    /* Some deletions couldn't be read, and may be readable later. */
+    uint64_t heritage;  /* set by the bucket before each turn of compaction */
     struct erased done; /* the record of the last round */
 };
 

@@ -74,7 +74,9 @@ static void decode(const struct wal_config *config, uint64_t disk_id, struct spa
                               .uncut = header.uncut,
                               .planned_end = header.planned_end,
                               .minds_tags = header.minds_tags,
-                              .stamp = evidence.stamp};
+                              .stamp = evidence.stamp,
+                              .heritage = evidence.heritage,
+                              .heritage_idx = evidence.heritage_idx};
     buf_append(&erased->versions, file.ptr + sizeof header, list_len);
     buf_append(&erased->fingerprints, file.ptr + editions_at - list_len, list_len);
     buf_append(&erased->editions, file.ptr + editions_at, file.len - editions_at);
@@ -132,7 +134,8 @@ enum err erased_write(struct disk *disk, const struct wal_config *config, uint64
                                          .uncut = erased->uncut,
                                          .planned_end = erased->planned_end & INT32_MAX,
                                          .minds_tags = erased->minds_tags};
-    const struct erased_evidence evidence = {.stamp = erased->stamp};
+    const struct erased_evidence evidence = {
+        .stamp = erased->stamp, .heritage = erased->heritage, .heritage_idx = erased->heritage_idx};
     const size_t crc_at = offsetof(struct erased_header, crc);
     struct buf bytes = {0};
     buf_append(&bytes, &header, sizeof header);

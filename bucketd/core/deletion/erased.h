@@ -22,6 +22,8 @@ struct erased {
     bool minds_tags;      /* The round that set `uncut` has left no trimmed event with tags. */
     /* uint64_t by slot: the first version of `$deletions` that may still wait */
     struct buf versions;
+    uint64_t heritage;     /* the log's heritage (deletions.h) when the last round began */
+    uint64_t heritage_idx; /* the `idx` of the first round that has seen it */
 
     uint32_t stamp;          /* what the last round with erasures wrote into the runs, or 0 */
     struct buf fingerprints; /* uint64_t by slot: that of the event before the slot's version */

@@ -14,9 +14,10 @@
 
 struct erased_evidence {
     uint32_t crc;   /* covers the whole file with this field 0 */
-    uint32_t stamp; /* see struct erased */
+    uint32_t stamp; /* see struct erased, also for the next fields */
+    uint64_t heritage, heritage_idx;
 };
-_Static_assert(sizeof(struct erased_evidence) == 8, "fixed layout");
+_Static_assert(sizeof(struct erased_evidence) == 24, "fixed layout");
 
 /* The edition of a segment whose header couldn't be read. It matches no file. */
 #define EDITION_UNREAD UINT64_MAX

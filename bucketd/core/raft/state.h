@@ -33,7 +33,8 @@ struct replica_state {
     uint32_t handicap; /* enum handicap, too */
     uint32_t voters;   /* of the configuration in force */
     uint64_t disk_id;
-    uint64_t erased_idx, erasing_ms, divided_idx, age_delay_s; /* as in the message replica_state */
+    /* These are as in the message replica_state. */
+    uint64_t erased_idx, erasing_ms, divided_idx, heritage_idx, age_delay_s;
     uint64_t bytes; /* written to its log, without the space that is prepared ahead */
     uint64_t lag; /* committed entries that it hasn't committed yet */
 };

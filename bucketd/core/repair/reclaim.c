@@ -4,8 +4,8 @@
  * content must go. Trimmed events go where that frees enough space, or where they may have tags and
  * the round has erasures (`minds_tags`), since an erasure by tag can't find them any more.
  *
- * A new deletion makes a round due after half of `within_ns`, which leaves the other half for the
- * work. A round is due at once when the tables of deletions are half full.
+ * reclaim_timing.c says when a round is due. The current merge of runs first completes its file,
+ * which it would otherwise lose. The phases of a round are:
  *
  *   LEAVE -> RUNS -> for each segment: PLAN [-> EMPTY -> RELEASE] -> NOTE
  *
@@ -37,10 +37,9 @@
 
 #include "bucketd/core/repair/reclaim_job.h"
 #include "bucketd/core/repair/reclaim_plan.h"
+#include "bucketd/core/repair/reclaim_timing.h"
 
 #define NS_PER_S 1000000000ULL
-/* The longest wait for the next round, after a start or a failure. */
-#define SOON_NS (600 * NS_PER_S)
 /* A plan is made in the core's thread, in steps of about a tenth of a millisecond with rests
  * between them. The unit of cost is a look at one version. */
 #define STEP_COST   2048U
@@ -57,7 +56,6 @@ static void begin_scope(struct reclaim *reclaim);
 static void begin_checkpoint(struct reclaim *reclaim);
 static void begin_note(struct reclaim *reclaim);
 static void end_round(struct reclaim *reclaim, uint64_t now, enum err err);
-static void plan_retry(struct reclaim *reclaim, uint64_t now, enum err err);
 static void step(struct reclaim *reclaim, uint64_t now);
 static void keep_open_prepares(struct reclaim *reclaim);
 static void begin_segment(struct reclaim *reclaim, uint64_t segment);
@@ -74,26 +72,10 @@ static void fail_segment(struct reclaim *reclaim, enum err err);
 static void start(struct reclaim *reclaim, enum reclaim_phase phase);
 static void on_done(struct job *job);
 
-static uint64_t soon(const struct reclaim *reclaim, uint64_t now)
-{
-    return now + min_u64(reclaim->config.within_ns / 8, SOON_NS);
-}
-
 static bool may_have_tags(const struct segment *part)
 {
     const bool is_in_memory = part->index != NULL && !index_in_files(part->index);
     return is_in_memory ? index_term_count(part->index) > 0 : !part->untagged;
-}
-
-/* Returns when the newest deletions need a round. A replica that was away, or is new, gets erasures
- * that have already waited for long, and hurries. */
-static uint64_t due_of_newest(const struct reclaim *reclaim, uint64_t now)
-{
-    struct env *env = reclaim->config.env;
-    const uint64_t since_ms = reclaim->config.deletions->newer_ms;
-    const uint64_t half_ns = reclaim->config.within_ns / 2;
-    const bool is_old = since_ms != 0 && since_ms + half_ns / 1000000 < env->ops->clock_ms(env);
-    return is_old ? soon(reclaim, now) : now + half_ns;
 }
 
 void reclaim_init(struct reclaim *reclaim, const struct reclaim_config *config)
@@ -102,6 +84,7 @@ void reclaim_init(struct reclaim *reclaim, const struct reclaim_config *config)
         (struct reclaim){.job = {.work = reclaim_job_work, .done = on_done, .kind = JOB_BUILD},
                          .config = *config,
                          .due_ns = UINT64_MAX,
+                         .busy_since_ns = UINT64_MAX,
                          .wait.link = PAGER_NO_LINK,
                          .wal = *wal_settings(config->wal)};
 }
@@ -115,29 +98,13 @@ void reclaim_release(struct reclaim *reclaim)
     buf_release(&reclaim->open);
 }
 
-/* After a start or a repair, the pending work is unknown. `rises` counts the trims that the last
- * round has seen, so UINT64_MAX makes the next one search for them. */
-void reclaim_look_soon(struct reclaim *reclaim, uint64_t now)
-{
-    reclaim->due_ns = min_u64(reclaim->due_ns, soon(reclaim, now));
-    reclaim->rises = UINT64_MAX;
-}
-
 /* Runs in each event-loop iteration, and returns when it needs the next one. `gives_way` ends the
  * round, for a repair or a log that takes no entries. deletions->newer counts the logged deletions
  * since the last round began. */
 uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
 {
     const struct deletions *deletions = reclaim->config.deletions;
-    if (deletions->changes != reclaim->changes)
-        reclaim->due_ns = min_u64(reclaim->due_ns, due_of_newest(reclaim, now));
-    reclaim->changes = deletions->changes;
-    /* A round must come before deletions are refused, and before a start has too many of them to
-     * read. */
-    if (deletions->newer > 0 &&
-        (deletions_fullness(deletions) >= 50 ||
-         reclaim->checkpointed + deletions->newer >= deletions->erasures_max / 2))
-        reclaim->due_ns = 0;
+    reclaim_timing_update(reclaim, now);
     if (reclaim->running || reclaim->wait.pending)
         return UINT64_MAX;
     if (gives_way) {
@@ -145,11 +112,18 @@ uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
             end_round(reclaim, now, ERR_AGAIN);
         return UINT64_MAX;
     }
-    if (reclaim->phase == RECLAIM_IDLE && now >= max_u64(reclaim->due_ns, reclaim->not_before_ns))
+    if (reclaim->phase == RECLAIM_IDLE && now >= max_u64(reclaim->due_ns, reclaim->not_before_ns)) {
+        if (reclaim_timing_yields(reclaim, now))
+            return reclaim->yields_until_ns;
+        if (!run_jobs_close_file(reclaim->config.runs))
+            return UINT64_MAX;
+        reclaim->began_ns = now;
         begin_round(reclaim);
+    }
     if (reclaim->phase == RECLAIM_IDLE && now >= reclaim->not_before_ns &&
         deletions->newer >= CHECKPOINT_EVENTS && erasures_count(&deletions->waiting) == 0 &&
         deletions_are_known(deletions)) {
+        reclaim->began_ns = now;
         begin_checkpoint(reclaim);
         return UINT64_MAX;
     }
@@ -172,6 +146,13 @@ static void begin_round(struct reclaim *reclaim)
     reclaim->checkpointed = 0;
     reclaim->goal_rises = deletions->rises;
     reclaim->erases = erasures_count(&deletions->waiting) > 0;
+    if (deletions->heritage != deletions->done.heritage) {
+        reclaim->erases = true;
+        reclaim->goal.heritage = deletions->heritage;
+        reclaim->goal.heritage_idx = reclaim->goal.idx;
+    }
+    /* A heritage alone must not cost a store that never deletes its quarantined logs. */
+    reclaim->removes_aside = reclaim->erases && deletions_are_used(deletions);
     reclaim->trims = deletions->rises != reclaim->rises;
     reclaim->failed = deletions_are_known(deletions) ? ERR_OK : ERR_CORRUPT;
     reclaim->disk_id = wal_disk_id(wal);
@@ -226,7 +207,7 @@ static void begin_checkpoint(struct reclaim *reclaim)
     deletions_begin_round(deletions, &reclaim->goal);
     reclaim->goal.idx = deletions->done.idx;
     reclaim->goal_rises = reclaim->rises;
-    reclaim->erases = reclaim->trims = false;
+    reclaim->erases = reclaim->removes_aside = reclaim->trims = false;
     reclaim->disk_id = wal_disk_id(reclaim->config.wal);
     begin_note(reclaim);
 }
@@ -261,10 +242,10 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
     reclaim->has_dropped_terms = false;
     reclaim->lacks_room = err == ERR_FULL;
     if (err != ERR_OK) {
-        plan_retry(reclaim, now, err);
+        reclaim_timing_on_failed(reclaim, now, err);
         return;
     }
-    retry_on_success(&reclaim->retry);
+    reclaim_timing_on_done(reclaim, now);
     reclaim->rises = reclaim->goal_rises;
     reclaim->config.runs->config.runs->stamp = reclaim->goal.stamp;
     reclaim->trusts_runs |= reclaim->erases && reclaim->minds_tags;
@@ -272,21 +253,6 @@ static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
         reclaim->config.on_erased(reclaim->config.ctx, reclaim->goal.idx);
     log_debug(env->log, "deletion.done", "idx=%" PRIu64, reclaim->goal.idx);
     deletions_end_round(reclaim->config.deletions, &reclaim->goal);
-}
-
-/* Corruption needs a repair, so only an error of the disk is worth an early retry. */
-static void plan_retry(struct reclaim *reclaim, uint64_t now, enum err err)
-{
-    bool warns = err != ERR_AGAIN;
-    reclaim->has_failed = true;
-    reclaim->due_ns = soon(reclaim, now);
-    if (retry_may_help(err)) {
-        warns = retry_on_failure(&reclaim->retry, now, err);
-        reclaim->due_ns = min_u64(reclaim->due_ns, reclaim->retry.due_ns);
-    }
-    reclaim->not_before_ns = reclaim->due_ns;
-    log_event(reclaim->config.env->log, warns ? LOG_WARN : LOG_INFO, "deletion.waits",
-              "error=%s effect=\"tried again\"", err_name(err));
 }
 
 static void step(struct reclaim *reclaim, uint64_t now)

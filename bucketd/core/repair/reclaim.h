@@ -11,6 +11,8 @@
  * 5. The file segments/erased records the round (deletion/erased.h). From then on, other replicas
  *    get older entries only from the files.
  *
+ * The first round after a division of the log counts as one with erasures (deletion/deletions.h).
+ *
  * A crash, a repair or a full disk only makes the round come again.
  *
  * Step 3 rewrites a segment in these cases:
@@ -82,6 +84,9 @@ struct reclaim {
     uint64_t rises;                 /* deletions->rises when the last complete round began */
     uint64_t checkpointed;          /* events of `$deletions` since the last full round */
     uint64_t segments, freed_bytes; /* totals of the rewritten segments */
+    uint64_t began_ns;              /* when the last round began */
+    uint64_t busy_since_ns;         /* since when rounds have left no gap; UINT64_MAX after one */
+    uint64_t yields_until_ns;       /* Until then, the next round waits for merges that are due. */
     bool lacks_room;
     struct retry retry; /* the backoff after a round that the disk has failed */
     bool has_failed;    /* The last round failed, so the next one's scope is the whole log. */
@@ -93,7 +98,7 @@ struct reclaim {
     struct scope scope;
     bool erases, trims;
     bool minds_tags; /* The round erases, and the log may have tags. */
-    bool is_whole;
+    bool removes_aside, is_whole;
     bool has_dropped_terms; /* No table of terms is made until the round ends. */
     enum err failed;        /* why a segment has been left as it is, or ERR_OK */
     struct wal_config wal;

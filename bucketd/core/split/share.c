@@ -36,7 +36,7 @@
 static enum err add_transaction(struct share *share, const struct wal_entry *entry, uint64_t term);
 static bool acknowledges_own(const struct wal_entry *entry, uint32_t bucket_count);
 static bool may_erase(const struct event_view *event);
-static enum err mark_erasure(struct share *share, uint64_t term);
+static enum err add_mark(struct share *share, uint64_t term, uint64_t idx);
 static enum err add_events(struct share *share, const struct wal_entry *entry, uint32_t emptied);
 static bool renumber_deletion(struct share *share, struct event_read *event, uint64_t idx);
 static enum err add_prepare(struct share *share, const struct wal_entry *entry, uint64_t term);
@@ -84,6 +84,26 @@ enum err share_entry(struct share *share, const struct wal_entry *entry, uint64_
     return ERR_INVALID;
 }
 
+bool share_is_heritage(const struct wal_entry *entry)
+{
+    struct event_read event;
+    if (entry->head->kind == ENTRY_TX)
+        return event_read(entry->bytes, &event) && may_erase(&event.view);
+    struct change_reader reader = changes_read(wal_entry_changes(entry));
+    while (changes_next(&reader)) {
+        if (reader.change.kind == CHANGE_DIVIDED || reader.change.kind == CHANGE_COPIED)
+            return true;
+    }
+    return false;
+}
+
+/* The mark names itself. A child that has got nothing since its last mark needs no other. */
+enum err share_mark_heritage(struct share *share, uint64_t term)
+{
+    const uint64_t last_idx = share->log.last(share->log.ctx).idx;
+    return last_idx > share->marked_idx ? add_mark(share, term, last_idx + 1) : ERR_OK;
+}
+
 /* Returns the most bytes that share_entry writes for this entry. Only a record of `$deletions` can
  * grow, since it is compressed anew. A list of changes can't: whatever the child's changes state,
  * the parent's have stated before them. */
@@ -122,7 +142,7 @@ static enum err add_transaction(struct share *share, const struct wal_entry *ent
     if (err == ERR_OK && event.view.position != 0 && share->marked_term != term)
         err = add_bound(share, term, POSITION_OLD_END);
     if (err == ERR_OK && share->marks_erasures && may_erase(&event.view))
-        err = mark_erasure(share, term);
+        err = add_mark(share, term, share->log.last(share->log.ctx).idx + 2);
     return err == ERR_OK ? add_events(share, entry, emptied) : err;
 }
 
@@ -150,15 +170,13 @@ static bool may_erase(const struct event_view *event)
     return erases;
 }
 
-/* Writes a mark with the index of the erasure that follows it. Clients' receipts name an erasure by
- * its index in the parent, and the marks keep them from being confirmed early. */
-static enum err mark_erasure(struct share *share, uint64_t term)
+/* Writes a mark with the index of an erasure in the child. Clients' receipts name an erasure by its
+ * index in the parent, and the marks keep them from being confirmed early. */
+static enum err add_mark(struct share *share, uint64_t term, uint64_t idx)
 {
-    const uint64_t mark_idx = share->log.last(share->log.ctx).idx + 1;
     changes_clear(&share->changes);
-    changes_add(&share->changes,
-                &(struct change){.kind = CHANGE_DIVIDED, .divided_idx = mark_idx + 1});
-    share->has_marks = true;
+    changes_add(&share->changes, &(struct change){.kind = CHANGE_DIVIDED, .divided_idx = idx});
+    share->marked_idx = idx;
     return share->log.add_short(share->log.ctx, ENTRY_GROUP, term, buf_span(&share->changes.bytes));
 }
 

@@ -5,7 +5,8 @@
  *   a transaction   goes to the child with its partition, byte for byte. Only "entry" in the
  *                   metadata of `$deletions` changes: it is the event's idx in the child.
  *                   With `marks_erasures`, a CHANGE_DIVIDED precedes each erasure, so every prefix
- *                   of the log has the marks of its erasures (proto/receipts.h)
+ *                   of the log has the marks of its erasures (proto/receipts.h). The other children
+ *                   share in an erasure through their heritage (deletion/deletions.h)
  *   BOUND           goes to all children
  *   GROUP           a child gets the groups whose keys cover one of its partitions, and their
  *                   changes, except those of other partitions. Groups and consumers keep their
@@ -40,7 +41,7 @@ struct share {
     struct share_log log;
     bool marks_erasures;
 
-    bool has_marks;             /* a CHANGE_DIVIDED was written */
+    uint64_t marked_idx;        /* the entry that the last CHANGE_DIVIDED names, or 0 */
     uint64_t marked_term;       /* the last term with the BOUND for the parent's lane */
     bool has_group[GROUPS_MAX]; /* whether the child has the consumer group with this number */
     struct buf open; /* struct uuid: the transactions of the child's prepares that aren't settled */
@@ -52,5 +53,10 @@ void share_release(struct share *share);
 /* Writes the child's share of the parent's next entry, as entries of `term`. ERR_CORRUPT: the entry
  * is malformed. ERR_INVALID: it belongs in no single child. Other errors are the log's. */
 enum err share_entry(struct share *share, const struct wal_entry *entry, uint64_t term) MUST_CHECK;
+/* Whether the entry is an erasure, or shows that the parent may have inherited one. */
+bool share_is_heritage(const struct wal_entry *entry);
+/* Follows share_entry for such an entry, and marks the child's entries so far as ones that it
+ * concerns. A split needs no such marks, because its CHANGE_COPIED has the same effect. */
+enum err share_mark_heritage(struct share *share, uint64_t term) MUST_CHECK;
 /* Returns the most bytes that share_entry writes for this entry. */
 uint64_t share_bound(const struct wal_entry *entry);

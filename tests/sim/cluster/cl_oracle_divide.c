@@ -3,6 +3,7 @@
  * (the parent) is divided into 2 to 8 children. Each child must have the parent's transactions of
  * its partitions, in order and unchanged but for the log index that a deletion names. It must also
  * have valid positions, and the parent's locks (holds) and consumer groups for those partitions.
+ * Each erasure must leave a mark in every child, after the transactions that came before it.
  * All logs are read by a pass over their files, which the division doesn't use.
  *
  * A bucket is a shard with one log, and has the partitions whose number modulo the bucket count is
@@ -14,6 +15,7 @@
 
 #include "bucketd/core/division.h"
 #include "bucketd/core/groups/state.h"
+#include "bucketd/core/log/deletion.h"
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/log/prepare.h"
 #include "bucketd/core/log/segment.h"
@@ -46,6 +48,7 @@ static void on_cut(void *ctx, uint64_t from_idx);
 static struct wal_entry entry_of(const struct whole_log *log, const struct live_entry *live);
 static void release_log(struct whole_log *log);
 static const char *compare_entries(const struct whole_log *parent, const struct whole_log *child);
+static bool erases(struct span entry);
 static bool must_have(const struct whole_log *child, const struct live_entry *entry);
 static const char *compare_events(struct span old, struct span own, uint64_t idx);
 static bool is_renumbered(struct event_read *old, struct event_read *own, uint64_t idx);
@@ -100,7 +103,8 @@ static void divide(struct oracle *oracle, struct whole_log *parent, uint32_t chi
                                        .segments = parent->segments,
                                        .last_idx = parent->end.last_idx,
                                        .children = children,
-                                       .child_count = child_count};
+                                       .child_count = child_count,
+                                       .marks_erasures = true};
     uint64_t segment = 0;
     const enum err err = division_run(&task, &segment);
     if (err != ERR_OK)
@@ -208,9 +212,12 @@ static const char *compare_entries(const struct whole_log *parent, const struct 
     const struct live_entry *olds = BUF_ITEMS(struct live_entry, &parent->entries);
     const struct live_entry *owns = BUF_ITEMS(struct live_entry, &child->entries);
     const size_t count = BUF_COUNT(struct live_entry, &child->entries);
-    size_t at = 0;
+    size_t at = 0; /* the idx of the child's last entry that was compared */
     for (size_t i = 0; i < BUF_COUNT(struct live_entry, &parent->entries); i++) {
         const struct live_entry *old = &olds[i];
+        if (old->head.kind == ENTRY_TX && erases(entry_of(parent, old).bytes) &&
+            child->groups.divided_idx < at)
+            return "an erasure of its parent has left no mark";
         if (!must_have(child, old))
             continue;
         while (at < count && owns[at].head.kind != ENTRY_TX &&
@@ -237,6 +244,18 @@ static const char *compare_entries(const struct whole_log *parent, const struct 
     return child->end.stamps.high == parent->end.stamps.high
                ? NULL
                : "its highest position or bound differs";
+}
+
+static bool erases(struct span entry)
+{
+    struct event_read event;
+    struct deletion deletion;
+    ASSERT(event_read(entry, &event));
+    for (struct span list = event.view.deletes; deletion_next(&list, &deletion);) {
+        if (deletion_erases(&deletion))
+            return true;
+    }
+    return false;
 }
 
 /* The entries of groups and locks are left out here, and compared by their effect below. */

@@ -58,9 +58,12 @@ static inline struct msg store(struct bucket_run *run, struct uuid key, uint32_t
     const bool is_bounded = deletes != NULL && (deletes->flags & DELETION_BOUNDED) != 0;
     const uint64_t flags = APPEND_RETRY | (is_bounded ? APPEND_GIVEN_ID : 0) |
                            (is_deletions(&key, event.stream) ? APPEND_DELETES : 0);
+    const uint32_t partition = uuid_hash(&key) % run->config.partition_count;
     const struct msg reply = ask(run, &(struct msg){.tag = TAG_append_req,
                                                     .u.append_req = {.flags = flags,
+                                                                     .partition = partition,
                                                                      .partition_key = key,
+                                                                     .proposal = run->proposal,
                                                                      .count = 1,
                                                                      .events = buf_span(&events),
                                                                      .deletes = buf_span(&asks)}});

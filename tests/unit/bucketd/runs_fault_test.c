@@ -49,6 +49,46 @@ static struct model *before_a_wide_merge(void)
     return model;
 }
 
+/* At one byte a second, the merge rests for hours after its first piece. */
+START_TEST(a_compaction_keeps_what_a_merge_has_written)
+{
+    struct model *model = model_new(RUN_CONTENT_NONE);
+    model_fill(model, 8);
+    model->run->config.merge_bytes_per_s = 1;
+    model_restart(model, RUN_CONTENT_EVENTS);
+    model_erase(model, 0, 0);
+    ck_assert_ptr_nonnull(model->run->bucket->run_jobs.merge);
+    ck_assert(!runs_have_files(runs_of(model)));
+    let_pass(model->run, WITHIN_NS);
+    ck_assert_uint_eq(stats_of(model->run).erasures_waiting, 0);
+    ck_assert(runs_have_files(runs_of(model)) && !is_in_runs(model, 0, 0));
+    model_check(model);
+    model_free(model);
+}
+END_TEST
+
+/* Erasures never stop, and rounds of compaction are so slow that they leave no gap. */
+START_TEST(merges_go_on_between_rounds)
+{
+    struct model *model = model_new(RUN_CONTENT_NONE);
+    struct bucket_run *run = model->run;
+    model_fill(model, 8);
+    run->config.run_file_bytes = 32U << 10;
+    run->config.merge_bytes_per_s = 16U << 10;
+    run->config.erase_bytes_per_s = 64U << 10;
+    model_restart(model, RUN_CONTENT_EVENTS);
+    for (uint32_t i = 0; runs_end(runs_of(model)) < 7; i++) {
+        ck_assert_uint_lt(i, 200);
+        run->event_ms = run->clock_ms + (run->now_ns / NS_PER_MS);
+        model_append(model, i % MODEL_STREAMS, SMALL_BYTES);
+        model_erase(model, i % MODEL_STREAMS, i / MODEL_STREAMS);
+        let_pass(run, WITHIN_NS / 4);
+    }
+    model_check(model);
+    model_free(model);
+}
+END_TEST
+
 /* The merge must never need half as much space again as its result. */
 START_TEST(a_merge_replaces_its_inputs_file_by_file)
 {
@@ -509,6 +549,8 @@ END_TEST
 int main(void)
 {
     TCase *tcase = tcase_create("runs_fault");
+    tcase_add_test(tcase, a_compaction_keeps_what_a_merge_has_written);
+    tcase_add_test(tcase, merges_go_on_between_rounds);
     tcase_add_test(tcase, a_merge_replaces_its_inputs_file_by_file);
     SLOW(tcase_add_test(tcase, a_power_cut_at_each_operation_of_a_merge));
     SLOW(tcase_add_loop_test(tcase, a_fault_at_each_operation_of_an_erasure, 0, 2));

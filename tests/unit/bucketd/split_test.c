@@ -14,7 +14,7 @@
 #include "proto/groups.h"
 #include "proto/lineage.h"
 #include "proto/split.h"
-#include "tests/unit/bucketd/bucket_run.h"
+#include "tests/unit/bucketd/deletion_run.h"
 #include "tests/unit/run.h"
 
 #define NOW             (1800000000000ULL * POSITIONS_PER_MS)
@@ -83,12 +83,25 @@ static void start(struct bucket_run *run)
     bucket_run_settle(run);
 }
 
-static void append(uint32_t count)
+static void append_many(uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         parent->proposal = NOW + ((uint64_t)parent->appended * POSITION_TICK);
         bucket_run_append(parent, parent->appended % PARTITIONS, "s", 500);
     }
+}
+
+/* Trims a stream in one of the child's partitions. */
+static void trim_in_parent(const char *stream, uint64_t below)
+{
+    const struct rec_deletion_ask trim = {.kind = DELETION_BELOW,
+                                          .partition_key = bucket_run_key(CHILD),
+                                          .stream = span_str(stream),
+                                          .number = below};
+    const struct msg reply =
+        store(parent, deletions_key(CHILD), parent->appended++,
+              (struct rec_new_event){.stream = span_str(DELETIONS_STREAM)}, &trim);
+    ck_assert_uint_eq(reply.u.append_reply.deleted, 1);
 }
 
 /* Sends one append, and returns whether it was answered. One that meets a fence keeps waiting. */
@@ -144,6 +157,8 @@ static void setup(void)
     child = bucket_run_new();
     parent->config.partition_count = child->config.partition_count = PARTITIONS;
     parent->config.may_have_groups = child->config.may_have_groups = true;
+    parent->config.may_have_deletions = child->config.may_have_deletions = true;
+    child->config.erase_within_ns = WITHIN_NS;
     child->config.bucket = CHILD;
     child->config.bucket_count = 2;
     child->config.staged_plan = 1;
@@ -151,7 +166,7 @@ static void setup(void)
     step = 0;
     start(parent);
     start(child);
-    append(100);
+    append_many(100);
     change(SPLIT_PLAN);
     tell_step(parent, 1);
 }
@@ -181,7 +196,7 @@ START_TEST(a_checkpoint_keeps_the_step)
 {
     change(SPLIT_FENCE);
     change(SPLIT_RESUME);
-    append(100);
+    append_many(100);
     start(parent);
     ck_assert_uint_eq(last_of(parent, TAG_split_step).u.split_step.step, 2);
 }
@@ -254,7 +269,7 @@ START_TEST(a_divider_goes_on_after_each_restart)
     for (unsigned round = 0; round < 3; round++) {
         copy_once();
         start(child);
-        append(40);
+        append_many(40);
     }
     copy_all();
     ck_assert_uint_eq(events_of(child), events_of(parent) / 2);
@@ -274,7 +289,7 @@ START_TEST(a_child_is_ready_only_when_its_copy_is_merged)
     child->config.run_content = RUN_CONTENT_EVENTS;
     child->config.merge_bytes_per_s = is_slow ? 1 : 0;
     start(child);
-    append(300);
+    append_many(300);
     copy_all();
     send(child, &(struct msg){.tag = TAG_split_step, .u.split_step = {.plan = 1, .is_near = true}});
     copy_once();
@@ -287,12 +302,69 @@ START_TEST(a_child_is_ready_only_when_its_copy_is_merged)
 }
 END_TEST
 
+/* The child's merges never end, as in the test above, and each trim brings a compaction. */
+START_TEST(steady_compaction_ends_the_wait_for_merges)
+{
+    child->config.run_content = RUN_CONTENT_EVENTS;
+    child->config.merge_bytes_per_s = 1;
+    start(child);
+    append_many(300);
+    copy_all();
+    send(child, &(struct msg){.tag = TAG_split_step, .u.split_step = {.plan = 1, .is_near = true}});
+    for (uint64_t round = 0; round < 2; round++) {
+        copy_once();
+        ck_assert_uint_eq(progress.stage, STAGE_NEAR);
+        trim_in_parent("s", round + 1);
+        copy_once();
+        let_pass(child, WITHIN_NS);
+    }
+    copy_once();
+    ck_assert_uint_eq(progress.stage, STAGE_READY);
+    bucket_stop(child->bucket);
+}
+END_TEST
+
+static uint64_t erased_idx_of(const struct bucket_run *run)
+{
+    struct replica_state state;
+    bucket_get_replica_state(run->bucket, &state);
+    return state.erased_idx;
+}
+
+/* The trimmed event is one of many in its segment, so only a round that erases takes it. The child
+ * gets no erasure, and has compacted while it was staged. */
+START_TEST(a_child_erases_once_after_the_switch)
+{
+    char text[MARK_LEN];
+    const struct rec_new_event tagged = {.stream = span_str("t"),
+                                         .name = span_str("e"),
+                                         .payload = mark_of(1000, text),
+                                         .tags = span_str("customer:42")};
+    ck_assert_int_eq(store(parent, bucket_run_key(CHILD), 1000, tagged, NULL).tag,
+                     TAG_append_reply);
+    append_many(20);
+    trim_in_parent("t", 1);
+    copy_all();
+    start(child);
+    let_pass(child, WITHIN_NS);
+    ck_assert(is_on_disk(child, 1000) && erased_idx_of(child) > 0);
+
+    child->config.staged_plan = 0;
+    start(child);
+    ck_assert_uint_eq(erased_idx_of(child), 0);
+    let_pass(child, WITHIN_NS);
+    ck_assert(!is_on_disk(child, 1000) && erased_idx_of(child) > 0);
+    start(child);
+    ck_assert_uint_gt(erased_idx_of(child), 0);
+}
+END_TEST
+
 /* The parent's last event belongs to the other child, so only the bound that closes the step makes
  * this child assign higher positions. The child has 51 of the 103 events, and one of its own. */
 START_TEST(a_child_is_closed_at_the_fence_above_all_positions)
 {
     copy_all();
-    append(3);
+    append_many(3);
     const uint64_t last_position = parent->proposal;
     change(SPLIT_FENCE);
     tell_step(child, 1);
@@ -344,6 +416,8 @@ int main(void)
     tcase_add_test(tcase, a_parent_lends_only_for_the_stored_plan);
     tcase_add_test(tcase, a_divider_goes_on_after_each_restart);
     tcase_add_loop_test(tcase, a_child_is_ready_only_when_its_copy_is_merged, 0, 2);
+    tcase_add_test(tcase, steady_compaction_ends_the_wait_for_merges);
+    tcase_add_test(tcase, a_child_erases_once_after_the_switch);
     tcase_add_test(tcase, a_child_is_closed_at_the_fence_above_all_positions);
     tcase_add_test(tcase, a_checkpoint_outlasts_a_restore_of_the_children);
     return run_case(tcase);

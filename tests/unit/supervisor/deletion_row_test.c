@@ -62,6 +62,52 @@ START_TEST(every_copy_counts)
 }
 END_TEST
 
+/* Node 0 has the erasure's bucket, whose last inherited erasure is `divided_idx`. Node 1 has only
+ * the other bucket, which reports 0 until it has carried out its heritage. */
+static const struct {
+    uint64_t divided_idx;
+    struct rec_report_node node;
+    uint64_t erased_idx;
+    const char *text;
+} siblings[] = {
+    {812, {.node = 1, .alive = true}, 0, "waits: node 1"},
+    {812, {.node = 1, .alive = true}, 5, "gone"},
+    {811, {.node = 1, .alive = true}, 0, "gone"},
+    {812, {.node = 1}, 0, "waits: node 1 is unreachable"},
+    {812, {.node = 1}, 5, "gone"},
+    {812, {.node = 1, .removed = 1}, 0, "gone"},
+};
+
+START_TEST(an_inherited_erasure_waits_for_the_other_buckets)
+{
+    struct buf nodes = {0};
+    struct buf replicas = {0};
+    struct buf text = {0};
+    json_t *row = json_pack("{s:i, s:i, s:i}", "partition", 3, "entry", 812, "erased_below", 1);
+    rec_pack_report_node(&nodes, &(struct rec_report_node){.alive = true});
+    rec_pack_report_node(&nodes, &siblings[_i].node);
+    rec_pack_report_replica(&replicas,
+                            &(struct rec_report_replica){.bucket = 1,
+                                                         .alive = true,
+                                                         .erased_idx = 900,
+                                                         .divided_idx = siblings[_i].divided_idx});
+    rec_pack_report_replica(&replicas,
+                            &(struct rec_report_replica){.node = 1,
+                                                         .alive = siblings[_i].node.alive,
+                                                         .erased_idx = siblings[_i].erased_idx});
+    deletion_row_judge(
+        row,
+        &(struct msg_cluster_reply){.nodes = buf_span(&nodes), .replicas = buf_span(&replicas)}, 2);
+    deletion_row_print_disk(row, &text);
+    buf_append_zeros(&text, 1);
+    ck_assert_str_eq((char *)text.ptr, siblings[_i].text);
+    json_decref(row);
+    buf_release(&nodes);
+    buf_release(&replicas);
+    buf_release(&text);
+}
+END_TEST
+
 /* A division of the log has moved the erasure with the receipt 403 to the idx 92, or up to 500. A
  * receipt is normally the log index, but a division into more buckets renumbers the log. receipt_of
  * gets an index, that of the last erasure which the division has moved, and the bucket count. It is
@@ -153,6 +199,8 @@ int main(void)
 {
     TCase *tcase = tcase_create("deletion_row");
     tcase_add_loop_test(tcase, every_copy_counts, 0, sizeof cases / sizeof *cases);
+    tcase_add_loop_test(tcase, an_inherited_erasure_waits_for_the_other_buckets, 0,
+                        sizeof siblings / sizeof *siblings);
     tcase_add_loop_test(tcase, the_command_deletes_no_more_than_the_record, 0,
                         sizeof records / sizeof *records);
     tcase_add_loop_test(tcase, a_divided_log_confirms_old_receipts_only_with_its_last_mark, 0, 2);
