@@ -101,11 +101,11 @@ ROOMS = {
                      " proto/client/control.h",
     "archived/tools": "archived/core/succession.h archived/object archived/storage bucketd/core/log"
                       " bucketd/core/repair/rewrite.h bucketd/disk_posix.h common/cli",
-    "archived": "archived/ship archived/tools",
+    "archived": "archived/ship archived/tools common/cli/output.h",
 
     "supervisor": "supervisor/client supervisor/node supervisor/operator supervisor/files supervisor/backup"
                   " netd/tls/certificate.h netd/clients/users_file.h netd/commands/act_table.h netd/users"
-                  " archived/storage/access.h",
+                  " archived/storage/access.h common/cli/output.h",
 }
 
 

@@ -5,7 +5,6 @@
  * search shows its progress on a terminal. */
 #include "supervisor/client/search.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
@@ -224,10 +223,7 @@ void search_flush(struct search *search)
     if (search->out.len > 0)
         fwrite(search->out.ptr, 1, search->out.len, stdout);
     search->out.len = 0;
-    if (fflush(stdout) != 0) {
-        fprintf(stderr, "sierradb: standard output: %s\n", strerror(errno));
-        _exit(EXIT_FAILURE);
-    }
+    fflush(stdout);
 }
 
 /* Shows the share that is searched, or the number of rows if `percent` is UINT64_MAX. */

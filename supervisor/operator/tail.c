@@ -581,9 +581,6 @@ static void flush(struct tail *tail)
 {
     if (tail->out.len > 0)
         fwrite(tail->out.ptr, 1, tail->out.len, stdout);
-    if (fflush(stdout) != 0) {
-        fprintf(stderr, "sierradb: standard output: %s\n", strerror(errno));
-        exit(EXIT_FAILURE);
-    }
+    fflush(stdout);
     tail->out.len = 0;
 }
