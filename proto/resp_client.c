@@ -162,6 +162,12 @@ void resp_command_add(struct buf *out, struct span arg)
     buf_append(out, "\r\n", 2);
 }
 
+/* Whether the system call that has just failed is to be repeated. */
+static bool is_retried(const struct resp_client *client)
+{
+    return errno == EINTR || (errno == EAGAIN && client->gives_up != NULL && !client->gives_up());
+}
+
 bool resp_client_send(struct resp_client *client, struct span commands)
 {
     while (commands.len > 0) {
@@ -169,7 +175,7 @@ bool resp_client_send(struct resp_client *client, struct span commands)
             client->tls != NULL
                 ? SSL_write(client->tls, commands.ptr, (int)min_u64(commands.len, READ_BYTES))
                 : send(client->fd, commands.ptr, commands.len, MSG_NOSIGNAL);
-        if (len <= 0 && (client->tls != NULL || errno != EINTR))
+        if (len <= 0 && (client->tls != NULL || !is_retried(client)))
             return false;
         if (len > 0)
             commands = span_of(commands.ptr + len, commands.len - (size_t)len);
@@ -202,7 +208,7 @@ enum err resp_client_read(struct resp_client *client, struct span *ret_reply)
         uint8_t *room = buf_reserve(&client->in, READ_BYTES);
         ssize_t len = client->tls != NULL ? SSL_read(client->tls, room, READ_BYTES)
                                           : recv(client->fd, room, READ_BYTES, 0);
-        if (len < 0 && client->tls == NULL && errno == EINTR)
+        if (len < 0 && client->tls == NULL && is_retried(client))
             continue;
         if (len <= 0)
             return ERR_DOWN;
@@ -287,7 +293,7 @@ static int bio_write(BIO *bio, const char *bytes, int len)
     ssize_t sent;
     do
         sent = send(client->fd, bytes, (size_t)len, MSG_NOSIGNAL);
-    while (sent < 0 && errno == EINTR);
+    while (sent < 0 && is_retried(client));
     return (int)sent;
 }
 
@@ -297,7 +303,7 @@ static int bio_read(BIO *bio, char *bytes, int len)
     ssize_t got;
     do
         got = recv(client->fd, bytes, (size_t)len, 0);
-    while (got < 0 && errno == EINTR);
+    while (got < 0 && is_retried(client));
     return (int)got;
 }
 

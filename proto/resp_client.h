@@ -16,6 +16,8 @@ struct resp_client {
     struct buf in;                /* replies; the first `used` bytes were read */
     size_t used;
     struct resp_end end; /* of the next reply */
+    /* If this is set, a read or write that reaches its time limit goes on until it returns true. */
+    bool (*gives_up)(void);
 };
 
 /* A server on another machine. */

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/cli/output.h"
 #include "common/cli/progress.h"
 #include "common/config_keys.h"
 #include "common/limits.h"
@@ -16,6 +17,7 @@
 #include "supervisor/operator/append_report.h"
 #include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_fields.h"
+#include "supervisor/operator/interrupt.h"
 #include "supervisor/operator/paths.h"
 
 #define READ_BYTES (256u << 10)
@@ -45,6 +47,7 @@ static bool is_complete(const struct event_line *event, struct buf *error);
 static bool refuse(struct append *append, uint64_t line, struct buf *error);
 static bool add_deletion(struct append *append, const struct event_line *event);
 static bool add_event(struct append *append, const struct event_line *event);
+static bool print_result(const struct append *append, bool json, bool done);
 static bool warn(const struct append *append);
 
 int append_run(const struct options *options)
@@ -66,21 +69,19 @@ int append_run(const struct options *options)
         fprintf(stderr, "One event per line, as {\"stream\":\"order-17\",\"name\":\"OrderPaid\","
                         "\"payload\":{\"amount\":12.5}}; Ctrl-D finishes.\n");
     progress_begin(&append->progress, "append", input_bytes());
+    interrupt_defer();
     bool done = read_lines(append);
     if (done)
         progress_end(&append->progress);
     else
         append_report_failure(batch);
-    if (options_get(options, "json") != NULL)
-        append_report_json(batch, &append->schedules);
-    else if (done)
-        printf("%lu event%s stored\n", batch->stored, batch->stored == 1 ? "" : "s");
-    fflush(stdout);
+    done = print_result(append, options_get(options, "json") != NULL, done) && done;
     done = warn(append) && done;
     schedules_release(&append->schedules);
     buf_release(&append->input);
     append_batch_close(batch);
     free(append);
+    interrupt_allow();
     return done ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
@@ -100,10 +101,13 @@ static bool read_lines(struct append *append)
     bool ok = true, typed = isatty(STDIN_FILENO);
     ssize_t len = 1;
     while (ok && len > 0) {
-        len = read(STDIN_FILENO, buf_reserve(&decoder.input, READ_BYTES), READ_BYTES);
+        const bool is_ready = interrupt_wait_for(STDIN_FILENO);
+        len =
+            is_ready ? read(STDIN_FILENO, buf_reserve(&decoder.input, READ_BYTES), READ_BYTES) : -1;
         if (len < 0) {
             struct buf error = {0};
-            buf_printf(&error, "standard input: %s", strerror(errno));
+            buf_printf(&error, is_ready ? "standard input: %s" : BATCH_INTERRUPTED,
+                       strerror(errno));
             ok = refuse(append, append->line + 1, &error);
         } else {
             decoder.input.len += (size_t)len;
@@ -272,6 +276,22 @@ static bool add_event(struct append *append, const struct event_line *event)
         entry.old_form = event->id.len > 0 ? event : NULL;
     }
     return append_batch_add(&append->batch, &entry);
+}
+
+/* Returns false if standard output fails. Nobody must take that for a reason to import again. */
+static bool print_result(const struct append *append, bool json, bool done)
+{
+    const struct append_batch *batch = &append->batch;
+    struct buf out = {0};
+    if (json)
+        append_report_json(batch, &append->schedules, &out);
+    else if (done)
+        buf_printf(&out, "%lu event%s stored\n", batch->stored, batch->stored == 1 ? "" : "s");
+    const bool is_printed = output_write(buf_span(&out));
+    if (!is_printed && done)
+        fprintf(stderr, "All lines were stored.\n");
+    buf_release(&out);
+    return is_printed;
 }
 
 /* What was stored otherwise than it was meant. False: that was no event at all. */

@@ -10,16 +10,20 @@
 #include "common/utf8.h"
 #include "proto/client/commands.h"
 #include "proto/key.h"
+#include "supervisor/operator/interrupt.h"
 
 #define BATCH_BYTES_MAX (16U << 20)
 /* Without chains, an import that takes so many rounds is told why it is slow. */
 #define SLOW_ROUNDS 1000U
+/* After a signal, a node that is silent for so long is no longer waited for. */
+#define SILENCE_MS 3000U
 
 struct round {
     struct batch_line *lines[BATCH_LINES_MAX];
     unsigned count;
 };
 
+static void heed_signals(struct resp_client *client);
 static struct packed_command pack_command(const struct event_line *event, const struct uuid *key,
                                           struct buf *out);
 static bool is_event_id(struct span text, const struct uuid *key);
@@ -32,6 +36,7 @@ static bool is_probe(const struct append_batch *batch, const struct batch_line *
 static bool find_old_form(struct append_batch *batch, struct batch_line *line);
 static bool exchange(struct append_batch *batch, uint64_t number, struct span *ret_reply);
 static bool reconnect(struct append_batch *batch, uint64_t number);
+static bool is_interrupted(struct append_batch *batch, uint64_t number);
 static void take_reply(struct append_batch *batch, struct batch_line *line, bool is_first,
                        struct span reply);
 static void take_stored(struct append_batch *batch, struct batch_line *line, struct span reply);
@@ -54,6 +59,7 @@ bool append_batch_open(struct append_batch *batch, const struct options *options
         return false;
     placeholders_init(&batch->placeholders, batch->connection.partition_count);
     batch->window = BATCH_LINES_MAX;
+    heed_signals(&batch->connection.client);
     return true;
 }
 
@@ -128,6 +134,12 @@ bool append_batch_is_copy(const struct event_line *event)
 {
     const struct uuid key = key_parse(event->stream, PARTITION_COUNT_MAX).partition_key;
     return is_event_id(event->id, &key);
+}
+
+static void heed_signals(struct resp_client *client)
+{
+    resp_client_limit(client, SILENCE_MS);
+    client->gives_up = interrupt_is_pending;
 }
 
 /* --- commands --- */
@@ -209,8 +221,8 @@ static bool has_partition(const struct round *round, uint32_t partition)
     return false;
 }
 
-/* Returns false if the node is gone. The window follows the number of lines that get through, so
- * that many breaks of the chain don't send a whole batch again for each. */
+/* Returns false if the node is gone, or a signal is pending. The window follows the number of lines
+ * that get through, so that many breaks of the chain don't send a whole batch again for each. */
 static bool run_round(struct append_batch *batch, const struct round *round)
 {
     struct resp_client *client = &batch->connection.client;
@@ -219,6 +231,8 @@ static bool run_round(struct append_batch *batch, const struct round *round)
     struct span reply;
     unsigned answered = 0;
     unsigned pending = 0;
+    if (is_interrupted(batch, round->lines[0]->number))
+        return false;
     (void)snprintf(chain, sizeof chain, "%lu", ++batch->rounds);
     buf_clear(&batch->pipeline, BATCH_BYTES_MAX);
     for (unsigned i = 0; i < round->count; i++) {
@@ -302,10 +316,23 @@ static bool exchange(struct append_batch *batch, uint64_t number, struct span *r
 
 static bool reconnect(struct append_batch *batch, uint64_t number)
 {
-    if (connection_renew(&batch->connection))
+    if (is_interrupted(batch, number))
+        return false;
+    if (connection_renew(&batch->connection)) {
+        heed_signals(&batch->connection.client);
         return true;
+    }
     append_batch_fail(batch, number, span_str("the connection was lost before the reply"));
     return false;
+}
+
+/* Fails this line if a signal is pending. */
+static bool is_interrupted(struct append_batch *batch, uint64_t number)
+{
+    if (!interrupt_is_pending())
+        return false;
+    append_batch_fail(batch, number, span_str(BATCH_INTERRUPTED));
+    return true;
 }
 
 /* --- replies --- */

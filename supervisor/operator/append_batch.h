@@ -8,13 +8,17 @@
  *
  * An older node knows no chains. A round then has at most one line for each partition. Nor does it
  * know EXPECTED_VERSION new, and `empty` also matches a deleted stream. So a line of version 0 is
- * first sent as a *probe*, with an impossible version, whose refusal names the stream's. */
+ * first sent as a *probe*, with an impossible version, whose refusal names the stream's.
+ *
+ * A deferred signal (interrupt.h) fails the first line of the next round. The round in flight gets
+ * its replies, unless the node falls silent. */
 #pragma once
 
 #include "supervisor/operator/connection.h"
 #include "supervisor/operator/placeholders.h"
 
-#define BATCH_LINES_MAX 1000U
+#define BATCH_LINES_MAX   1000U
+#define BATCH_INTERRUPTED "interrupted by a signal"
 
 enum line_outcome {
     LINE_STORED,

@@ -32,32 +32,31 @@ void append_report_failure(const struct append_batch *batch)
         "only those that aren't stored.\n");
 }
 
-void append_report_json(const struct append_batch *batch, const struct schedules *schedules)
+void append_report_json(const struct append_batch *batch, const struct schedules *schedules,
+                        struct buf *out)
 {
     static const char *const names[] = {[LINE_STORED] = "stored_lines",
                                         [LINE_REFUSED] = "refused_lines",
                                         [LINE_UNKNOWN] = "perhaps_stored_lines"};
-    struct buf out = {0};
     uint64_t stored = batch->stored;
     for (unsigned i = 0; i < batch->count; i++)
         stored += batch->lines[i].outcome == LINE_STORED;
-    buf_printf(&out, "{\"stored\":%lu", stored);
+    buf_printf(out, "{\"stored\":%lu", stored);
     if (batch->error.len == 0 && schedules->waiting.count > 0)
-        buf_printf(&out, ",\"lost_timers\":%zu", schedules->waiting.count);
+        buf_printf(out, ",\"lost_timers\":%zu", schedules->waiting.count);
     if (batch->error.len == 0 && schedules->configured.count > 0)
-        buf_printf(&out, ",\"lost_retentions\":%zu", schedules->configured.count);
+        buf_printf(out, ",\"lost_retentions\":%zu", schedules->configured.count);
     if (batch->error.len > 0) {
-        buf_printf(&out, ",\"line\":%lu,\"error\":", batch->error_line);
-        json_text_quote_any(buf_span(&batch->error), &out);
+        buf_printf(out, ",\"line\":%lu,\"error\":", batch->error_line);
+        json_text_quote_any(buf_span(&batch->error), out);
         for (enum line_outcome outcome = LINE_STORED; outcome <= LINE_UNKNOWN; outcome++) {
-            buf_printf(&out, ",\"%s\":[", names[outcome]);
-            list_lines(batch, outcome, true, &out);
-            buf_printf(&out, "]");
+            buf_printf(out, ",\"%s\":[", names[outcome]);
+            list_lines(batch, outcome, true, out);
+            buf_printf(out, "]");
         }
-        buf_printf(&out, ",\"last_sent_line\":%lu", last_sent(batch));
+        buf_printf(out, ",\"last_sent_line\":%lu", last_sent(batch));
     }
-    (void)printf("%.*s}\n", (int)out.len, (char *)out.ptr);
-    buf_release(&out);
+    buf_printf(out, "}\n");
 }
 
 /* "  stored: lines 1 to 4, 6". */

@@ -6,5 +6,6 @@
 
 /* Prints the batch's error, and the outcome of all lines, to stderr. */
 void append_report_failure(const struct append_batch *batch);
-/* Prints the result of --json, with or without an error. */
-void append_report_json(const struct append_batch *batch, const struct schedules *schedules);
+/* Adds the result of --json to *out, with or without an error. */
+void append_report_json(const struct append_batch *batch, const struct schedules *schedules,
+                        struct buf *out);

@@ -6,9 +6,11 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/censor.h"
 #include "common/operator_key.h"
 #include "proto/client/commands.h"
 #include "supervisor/operator/control_client.h"
+#include "supervisor/operator/interrupt.h"
 #include "supervisor/operator/remote.h"
 
 #define STEP_MS_MAX 10000u
@@ -114,7 +116,10 @@ static bool find_node(struct connection *connection)
 {
     struct control_client *control;
     struct msg status;
-    if (control_client_open(&connection->config, &control) != ERR_OK)
+    interrupt_defer(); /* The threads that this starts must never take a deferred signal. */
+    const enum err err = control_client_open(&connection->config, &control);
+    interrupt_allow();
+    if (err != ERR_OK)
         return false;
     bool answered = control_client_ask(control, &(struct msg){.tag = TAG_status_req}, &status);
     if (answered) {
@@ -141,10 +146,13 @@ static bool connect_within(struct connection *connection, unsigned ms_max)
         const uint64_t before_ms = now_ms();
         err = log_in(connection, &why);
         ms_max -= (unsigned)min_u64(ms_max, now_ms() - before_ms);
+        if (interrupt_is_pending())
+            break;
     }
     if (err != ERR_OK)
-        fprintf(stderr, "sierradb: %s: %.*s\n", remote != NULL ? remote : connection->address,
-                (int)why.len, (char *)why.ptr);
+        fprintf(stderr, "sierradb: %s: %.*s\n",
+                remote != NULL ? censor_value(remote).text : connection->address, (int)why.len,
+                (char *)why.ptr);
     buf_release(&why);
     return err == ERR_OK;
 }
