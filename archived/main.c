@@ -15,6 +15,7 @@
 #include "archived/ship/daemon.h"
 #include "archived/tools/tools.h"
 #include "common/archive_url.h"
+#include "common/cli/output.h"
 #include "common/priority.h"
 #include "common/sandbox.h"
 #include "proto/child.h"
@@ -51,14 +52,15 @@ static int run_task(struct archive *archive, const struct log *log)
 
 static int serve_task(struct program *program, const struct msg_archive_task *task)
 {
+    /* For `verify`, 1 means corruption, and 2 that the check couldn't be made. */
+    int status = task->task == ARCHIVE_TASK_VERIFY ? 2 : EXIT_FAILURE;
     struct buf text = {0};
+    output_guard(status);
     buf_append_span(&text, task->dir);
     buf_append_zeros(&text, 1);
     sandbox_enter_archived(&program->config, NULL, task->dir.len > 0 ? (char *)text.ptr : NULL,
                            &program->log);
     text.len = 0;
-    /* For `verify`, 1 means corruption, and 2 that the check couldn't be made. */
-    int status = task->task == ARCHIVE_TASK_VERIFY ? 2 : EXIT_FAILURE;
     if (access_load(&program->access, &text)) {
         struct archive archive = {
             .task = task, .access = &program->access, .storage = storage_open(&program->access)};
@@ -126,6 +128,6 @@ int main(int argc, char **argv)
         status = serve_children(&program, &msg.u.split_plan);
     else
         status = serve_node(&program, NULL);
-    const bool is_printed = fflush(stdout) == 0;
-    _exit(is_printed ? status : EXIT_FAILURE); /* other threads may still work */
+    (void)fflush(stdout);
+    _exit(status); /* other threads may still work */
 }

@@ -1,6 +1,7 @@
 /* Configuration keys: their table, what values they take, defaults. */
 #include "common/config.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -10,6 +11,7 @@
 
 #include "common/address.h"
 #include "common/assert.h"
+#include "common/censor.h"
 #include "common/config_keys.h"
 #include "common/limits.h"
 
@@ -41,6 +43,7 @@ struct config_memory {
 };
 
 #define ENV_PREFIX "SIERRADB_"
+#define VARIABLE   "environment variable "
 
 static bool is_service_link(const char *name, size_t len, const char *value);
 static bool is_for_adapter(const char *assignment);
@@ -141,12 +144,12 @@ enum err config_load_env(struct config *config, char *const envp[], struct buf *
                         : value[1] == '\0' && !may_be_empty(key))
             continue;
         struct buf where = {0};
-        buf_printf(&where, "environment variable %.*s", (int)(value - *var), *var);
+        buf_printf(&where, VARIABLE "%.*s", (int)(value - *var), *var);
         buf_append_zeros(&where, 1);
         enum err err = ERR_CONFIG;
         if (key == NULL)
-            buf_printf(error, "%s: unknown key; `sierradb --help-config` lists all keys\n",
-                       (char *)where.ptr);
+            buf_printf(error, VARIABLE "%s: unknown key; `sierradb --help-config` lists all keys\n",
+                       censor_value((char *)where.ptr + strlen(VARIABLE)).text);
         else
             err = config_assign(config, key, value + 1, ORIGIN_SET, (char *)where.ptr, error);
         buf_release(&where);
@@ -331,7 +334,8 @@ enum err config_assign(struct config *config, const struct config_key *key, cons
     }
     if (!done) {
         if (got.len == 0)
-            buf_printf(&got, key->type == CONFIG_secret ? "something else" : "'%s'", value);
+            buf_printf(&got, key->type == CONFIG_secret ? "something else" : "'%s'",
+                       censor_value(value).text);
         buf_append_zeros(&got, 1);
         enum err err = config_mismatch(key, (char *)got.ptr, where, error);
         buf_release(&got);
@@ -387,7 +391,7 @@ enum err config_check_path(const struct config *config, struct buf *error, const
     }
     return config_refuse(config, error, section, name,
                          "a path without ~ and variables, which only a shell knows, got '%.60s'",
-                         path);
+                         strstr(name, "_file") != NULL ? censor_path(path, ENOENT) : path);
 }
 
 enum err config_mismatch(const struct config_key *key, const char *got, const char *where,

@@ -11,12 +11,14 @@
 #include <yaml.h>
 
 #include "common/assert.h"
+#include "common/censor.h"
 #include "common/config_keys.h"
 #include "common/limits.h"
 #include "common/retention.h"
 
 #define FILE_BYTES_MAX (1u << 20)
 #define KEYS_MAX       128u
+#define KEY_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ_.-"
 
 struct reader {
     struct span text;
@@ -26,6 +28,7 @@ struct reader {
     const char *source;
     struct buf *error;
     int node;               /* index in `nodes`, -1 outside */
+    size_t secret_end;      /* the index after the last secret; 0: there was none */
     bool seen[2][KEYS_MAX]; /* keys met already: in the file, in this entry of nodes */
 };
 
@@ -38,18 +41,14 @@ static enum err read_list(struct reader *reader, const struct config_key *key, s
 static enum err next_event(struct reader *reader);
 static enum err fail(struct reader *reader, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-static enum err unknown_key(struct reader *reader, const char *section, const char *name);
+static enum err unknown_key(struct reader *reader, const char *section, const char *name,
+                            bool in_braces);
+static bool may_be_secret(struct reader *reader, const char *name, bool in_braces);
 static const char *event_kind(const yaml_event_t *event);
-static void print_quoted(const char *text, struct buf *out);
-static bool wants_text(const struct config_key *key);
 static bool is_null(const yaml_event_t *event);
 static const char *advice(const struct reader *reader, size_t line);
 static struct span line_at(const struct reader *reader, size_t line);
 static bool is_comment(const struct reader *reader);
-static void print_all(const struct config *config, bool shown, struct buf *out);
-static bool secret_is_set(const struct config *config, const struct config_key *key);
-static void print_value(const struct config *config, const struct config_key *key, struct buf *out);
-static void print_peers(const struct config_peers *peers, struct buf *out);
 
 enum err config_load_file(struct config *config, const char *path, struct buf *error)
 {
@@ -98,77 +97,6 @@ enum err config_parse(struct config *config, struct span text, const char *sourc
     buf_release(&joined);
     return err;
 }
-
-void config_print(const struct config *config, struct buf *out)
-{
-    print_all(config, false, out);
-}
-
-void config_print_shown(const struct config *config, struct buf *out)
-{
-    print_all(config, true, out);
-}
-
-static void print_all(const struct config *config, bool shown, struct buf *out)
-{
-    const char *section = "";
-    for (unsigned i = 0; i < config_key_count; i++) {
-        const struct config_key *key = &config_keys[i];
-        if (strcmp(key->section, section) != 0) {
-            section = key->section;
-            buf_printf(out, "%s:\n", section);
-        }
-        buf_printf(out, "%s%s: ", section[0] != '\0' ? "  " : "", key->name);
-        if (shown && key->type == CONFIG_secret && secret_is_set(config, key))
-            print_quoted("(hidden)", out);
-        else
-            print_value(config, key, out);
-        buf_printf(out, "\n");
-    }
-}
-
-/* 8388608 as 8MiB. */
-static void print_bytes(uint64_t bytes, struct buf *out)
-{
-    static const char *const units[] = {"", "KiB", "MiB", "GiB"};
-    unsigned unit = 0;
-    for (; unit < 3 && bytes >= 1024 && bytes % 1024 == 0; unit++)
-        bytes /= 1024;
-    buf_printf(out, "%lu%s", bytes, units[unit]);
-}
-
-bool config_show(const struct config *config, unsigned index, struct config_shown *ret_shown)
-{
-    struct buf name = {0}, value = {0};
-    if (index >= config_key_count)
-        return false;
-    const struct config_key *key = &config_keys[index];
-    const void *field = (const char *)config + key->offset;
-    *ret_shown = (struct config_shown){.default_text = key->default_text,
-                                       .meaning = key->doc,
-                                       .where = config_where_of(config, key->section, key->name)};
-    config_key_print(key, &name);
-    snprintf(ret_shown->name, sizeof ret_shown->name, "%.*s", (int)name.len, (char *)name.ptr);
-    if (key->type == CONFIG_secret && secret_is_set(config, key))
-        buf_printf(&value, "***");
-    else if (key->type == CONFIG_bytes)
-        print_bytes(*(const uint64_t *)field, &value);
-    else if (wants_text(key) && key->type != CONFIG_peers && key->type != CONFIG_ids)
-        buf_printf(&value, "%s", *(char *const *)field);
-    else
-        print_value(config, key, &value);
-    buf_append_zeros(&value, 1);
-    buf_release(&name);
-    ret_shown->value = (char *)value.ptr;
-    return true;
-}
-
-void config_shown_release(struct config_shown *shown)
-{
-    free(shown->value);
-}
-
-/* --- Reading --- */
 
 static enum err read_document(struct reader *reader)
 {
@@ -237,6 +165,7 @@ static bool is_section(const char *name)
 /* The current event began a mapping: of the whole file, or of one entry of nodes. */
 static enum err read_sections(struct reader *reader)
 {
+    const bool in_braces = reader->event.data.mapping_start.style == YAML_FLOW_MAPPING_STYLE;
     char *name = NULL;
     enum err err;
     while ((err = next_key(reader, &name)) == ERR_OK && name != NULL) {
@@ -248,7 +177,7 @@ static enum err read_sections(struct reader *reader)
         else if (is_section(name))
             err = read_section(reader, name);
         else
-            err = unknown_key(reader, "", name);
+            err = unknown_key(reader, "", name, in_braces);
         free(name);
         if (err != ERR_OK)
             return err;
@@ -264,10 +193,11 @@ static enum err read_section(struct reader *reader, const char *section)
     if (reader->event.type != YAML_MAPPING_START_EVENT)
         return fail(reader, "%s: expected a section with keys, got %s", section,
                     event_kind(&reader->event));
+    const bool in_braces = reader->event.data.mapping_start.style == YAML_FLOW_MAPPING_STYLE;
     char *name = NULL;
     while ((err = next_key(reader, &name)) == ERR_OK && name != NULL) {
         const struct config_key *key = config_key_find(section, name);
-        err = key != NULL ? read_value(reader, key) : unknown_key(reader, section, name);
+        err = key != NULL ? read_value(reader, key) : unknown_key(reader, section, name, in_braces);
         free(name);
         if (err != ERR_OK)
             return err;
@@ -299,14 +229,6 @@ static enum err read_nodes(struct reader *reader)
     return err;
 }
 
-static bool wants_text(const struct config_key *key)
-{
-    return key->type == CONFIG_text || key->type == CONFIG_path || key->type == CONFIG_secret ||
-           key->type == CONFIG_address || key->type == CONFIG_peers || key->type == CONFIG_level ||
-           key->type == CONFIG_protocol || key->type == CONFIG_content ||
-           key->type == CONFIG_bytes || key->type == CONFIG_ids;
-}
-
 /* Nothing stands behind a key, as where all keys of a section are comments. */
 static bool is_null(const yaml_event_t *event)
 {
@@ -314,6 +236,24 @@ static bool is_null(const yaml_event_t *event)
     return event->type == YAML_SCALAR_EVENT &&
            event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
            (value[0] == '\0' || strcmp(value, "~") == 0 || strcasecmp(value, "null") == 0);
+}
+
+/* YAML joins a line that is indented too far to the value above it, if it lacks the space after its
+ * colon. That value would then show the secret wherever it is printed. */
+static bool has_secret_key(const char *value)
+{
+    for (const char *word = strchr(value, ' '); word != NULL; word = strchr(word, ' ')) {
+        const size_t len = strcspn(++word, " :=");
+        char name[64];
+        (void)snprintf(name, sizeof name, "%.*s", (int)len, word);
+        const char *dot = strchr(name, '.');
+        for (unsigned i = 0; i < config_key_count && word[len] > ' '; i++) {
+            if (config_keys[i].type == CONFIG_secret &&
+                strcmp(config_keys[i].name, dot != NULL ? dot + 1 : name) == 0)
+                return true;
+        }
+    }
+    return false;
 }
 
 /* What YAML has made of a text that isn't in quotes; NULL: nothing else. A secret that it takes for
@@ -328,6 +268,8 @@ static const char *misread(const struct reader *reader, const struct config_key 
         return "an anchor: in quotes, a string may begin with &";
     if (secret && tag != NULL && tag[0] == '!')
         return "a tag: in quotes, a string may begin with !";
+    if (!secret && event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE && has_secret_key(value))
+        return "a secret's key within the value: check the indentation and the commas, or quote it";
     if (!is_null(event))
         return strlen(value) != event->data.scalar.length ? "text with a NUL byte" : NULL;
     if (secret && is_comment(reader))
@@ -364,6 +306,8 @@ static enum err read_value(struct reader *reader, const struct config_key *key)
             buf_append_span(&value, span_str((char *)reader->event.data.scalar.value));
     }
     *seen = true;
+    if (key->type == CONFIG_secret)
+        reader->secret_end = reader->event.end_mark.index;
     buf_append_zeros(&value, 1);
     if (got != NULL) {
         err = config_mismatch(key, got, (char *)where.ptr, reader->error);
@@ -408,7 +352,7 @@ static enum err read_list(struct reader *reader, const struct config_key *key, s
             valid = valid && *item != '\0' && strspn(item, "0123456789-") == strlen(item);
         if (!valid)
             return fail(reader, "%s.%s: expected %s, got '%s'", key->section, key->name, wanted,
-                        item);
+                        censor_value(item).text);
         if (text->len > 0 && strcmp(key->name, "streams") == 0)
             retention_escape_end(text);
         buf_printf(text, "%s%s", text->len > 0 ? between : "", item);
@@ -484,7 +428,7 @@ static enum err fail(struct reader *reader, const char *format, ...)
     buf_printf(reader->error, "%s:%zu: ", reader->source, reader->event.start_mark.line + 1);
     if (reader->node >= 0)
         buf_printf(reader->error, "nodes[%d]: ", reader->node);
-    char text[512];
+    char text[1024];
     va_list args;
     va_start(args, format);
     vsnprintf(text, sizeof text, format, args);
@@ -493,7 +437,8 @@ static enum err fail(struct reader *reader, const char *format, ...)
     return ERR_CONFIG;
 }
 
-static enum err unknown_key(struct reader *reader, const char *section, const char *name)
+static enum err unknown_key(struct reader *reader, const char *section, const char *name,
+                            bool in_braces)
 {
     struct buf known = {0};
     const char *last = "";
@@ -509,10 +454,35 @@ static enum err unknown_key(struct reader *reader, const char *section, const ch
     if (section[0] == '\0')
         buf_printf(&known, ", nodes");
     buf_append_zeros(&known, 1);
-    enum err err = fail(reader, "%s%s%.100s: unknown key; expected one of %s", section,
-                        section[0] != '\0' ? "." : "", name, (char *)known.ptr);
+    const size_t column = reader->event.start_mark.column + 1;
+    enum err err;
+    if (may_be_secret(reader, name, in_braces))
+        err = fail(reader,
+                   "%s%sunknown key in column %zu, hidden in case it has a secret: write `key: "
+                   "value` with the space, and quote a value with a comma; expected one of %s",
+                   section, section[0] != '\0' ? ": " : "", column, (char *)known.ptr);
+    else
+        err = fail(reader, "%s%s%.100s: unknown key; expected one of %s", section,
+                   section[0] != '\0' ? "." : "", name, (char *)known.ptr);
     buf_release(&known);
     return err;
+}
+
+/* YAML takes `secret:VALUE` for a key, and so it does the rest of a value after a comma. In braces,
+ * such a key needs no value. This reads ahead, so the reader can't go on afterwards. */
+static bool may_be_secret(struct reader *reader, const char *name, bool in_braces)
+{
+    const yaml_event_t *key = &reader->event;
+    yaml_event_t value;
+    if (name[strspn(name, KEY_CHARACTERS)] != '\0')
+        return true;
+    if (!in_braces || key->data.scalar.style != YAML_PLAIN_SCALAR_STYLE)
+        return false;
+    if (reader->secret_end > 0 && key->start_mark.index == reader->secret_end + 1)
+        return true;
+    const bool has_value = yaml_parser_parse(&reader->parser, &value) == 1 && !is_null(&value);
+    yaml_event_delete(&value);
+    return !has_value;
 }
 
 static const char *event_kind(const yaml_event_t *event)
@@ -535,68 +505,4 @@ static const char *event_kind(const yaml_event_t *event)
         break;
     }
     return "nothing";
-}
-
-/* --- Printing --- */
-
-static bool secret_is_set(const struct config *config, const struct config_key *key)
-{
-    return (*(char *const *)((const char *)config + key->offset))[0] != '\0';
-}
-
-static void print_value(const struct config *config, const struct config_key *key, struct buf *out)
-{
-    const void *field = (const char *)config + key->offset;
-    switch (key->type) {
-    case CONFIG_boolean:
-        buf_printf(out, "%s", *(const bool *)field ? "true" : "false");
-        return;
-    case CONFIG_number:
-        buf_printf(out, "%u", *(const uint32_t *)field);
-        return;
-    case CONFIG_count:
-    case CONFIG_bytes:
-        buf_printf(out, "%lu", *(const uint64_t *)field);
-        return;
-    case CONFIG_text:
-    case CONFIG_path:
-    case CONFIG_secret:
-    case CONFIG_address:
-    case CONFIG_protocol:
-    case CONFIG_content:
-    case CONFIG_level:
-        print_quoted(*(char *const *)field, out);
-        return;
-    case CONFIG_peers:
-        print_peers(field, out);
-        return;
-    case CONFIG_ids:
-        break;
-    }
-    const uint32_t *ids = *(uint32_t *const *)field;
-    unsigned count = field == (const void *)&config->bucket.ids ? config->bucket.ids_count
-                                                                : config->partition.ids_count;
-    if (count == 0)
-        buf_printf(out, "all");
-    for (unsigned i = 0; i < count; i++)
-        buf_printf(out, "%s%u%s", i == 0 ? "[" : ", ", ids[i], i + 1 == count ? "]" : "");
-}
-
-static void print_peers(const struct config_peers *peers, struct buf *out)
-{
-    buf_printf(out, "[");
-    for (unsigned i = 0; i < peers->count; i++) {
-        buf_printf(out, i > 0 ? ", \"" : "\"");
-        config_print_peer(&peers->list[i], out);
-        buf_printf(out, "\"");
-    }
-    buf_printf(out, "]");
-}
-
-static void print_quoted(const char *text, struct buf *out)
-{
-    buf_printf(out, "\"");
-    for (; *text != '\0'; text++)
-        buf_printf(out, *text == '"' || *text == '\\' ? "\\%c" : "%c", *text);
-    buf_printf(out, "\"");
 }

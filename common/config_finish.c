@@ -7,6 +7,7 @@
 #include "common/address.h"
 #include "common/archive_url.h"
 #include "common/assert.h"
+#include "common/censor.h"
 #include "common/config_keys.h"
 #include "common/limits.h"
 #include "common/retention.h"
@@ -253,7 +254,7 @@ static enum err check_zone(const struct config *config, const char *section, con
     return config_refuse(config, error, section, name,
                          "a zone of 1 to %u characters from A-Z, a-z, 0-9, '.', '_' and '-', got "
                          "'%.80s'",
-                         ROSTER_ZONE_LEN - 1, zone);
+                         ROSTER_ZONE_LEN - 1, censor_value(zone).text);
 }
 
 static enum err check_sentinel(const struct config *config, struct buf *error)
@@ -268,7 +269,7 @@ static enum err check_sentinel(const struct config *config, struct buf *error)
         return config_refuse(config, error, "network", "announced_address",
                              "one HOST:PORT that clients can connect to, as in db1:9090 or "
                              "[fd00::1]:9090, got '%s'",
-                             announced);
+                             censor_value(announced).text);
     const char *sentinel = config->network.sentinel_address;
     struct sockaddr_storage address;
     socklen_t len;
@@ -282,7 +283,8 @@ static enum err check_sentinel(const struct config *config, struct buf *error)
         return ERR_OK;
     if (!address_parse(sentinel, &address, &len) || address_port(sentinel) == 0)
         return config_refuse(config, error, "network", "sentinel_address",
-                             "IP:PORT, as in 0.0.0.0:26379, or nothing, got '%s'", sentinel);
+                             "IP:PORT, as in 0.0.0.0:26379, or nothing, got '%s'",
+                             censor_value(sentinel).text);
     if (address_port(sentinel) == address_port(config->network.client_address))
         return config_refuse(config, error, "network", "sentinel_address",
                              "a port other than that of network.client_address, got '%s'",

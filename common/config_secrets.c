@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/censor.h"
 #include "common/config_keys.h"
 #include "common/lines.h"
 #include "common/secret_file.h"
@@ -129,8 +130,8 @@ static enum err read_text(const struct config *config, const struct source *sour
     const int fd = open(source->path, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
     if (fd < 0)
         return config_refuse(config, error, section, name,
-                             "a file with the secret, got '%.150s': %s", source->path,
-                             strerror(errno));
+                             "a file with the secret, got '%.150s': %s",
+                             censor_path(source->path, errno), strerror(errno));
     struct stat status;
     const bool is_regular = fstat(fd, &status) == 0 && S_ISREG(status.st_mode);
     const ssize_t len =

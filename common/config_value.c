@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/censor.h"
 #include "common/config_keys.h"
 #include "common/limits.h"
 
@@ -191,8 +192,9 @@ bool config_parse_peers(const char *text, struct config_peers *ret_peers, struct
         ASSERT(entry != NULL);
         unsigned index = peers.count;
         wrong = add_peer(&peers, entry);
+        memcpy(entry, at, len); /* add_peer has cut it up */
         if (wrong != NULL)
-            buf_printf(why, "entry %u, '%.*s': %s", index, (int)min_u64(len, 300), at, wrong);
+            buf_printf(why, "entry %u, '%s': %s", index, censor_value(entry).text, wrong);
         free(entry);
         if (at[len] == '\0')
             break;

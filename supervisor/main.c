@@ -3,6 +3,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/censor.h"
+#include "common/cli/output.h"
 #include "common/lines.h"
 #include "common/retention.h"
 #include "netd/tls/certificate.h"
@@ -55,9 +57,11 @@ static int (*const functions[])(const struct options *options) = {
 int main(int argc, char **argv)
 {
     struct launch launch;
+    output_guard(EXIT_FAILURE);
     launch_init(&launch, argc, argv);
     const int status = run(argc, argv, &launch);
     launch_release(&launch);
+    output_close();
     return status;
 }
 
@@ -113,7 +117,7 @@ static int run_command(const struct options *options, bool help)
     unsigned own = commands_name_words(command);
     if (options->words_count > own && !commands_takes_words(command)) {
         fprintf(stderr, "sierradb: unexpected argument '%s'; see `sierradb %s --help`\n",
-                options->words[own], command->name);
+                censor_value(options->words[own]).text, command->name);
         return 2;
     }
     if (options_get(options, "check-config") != NULL) {
@@ -153,12 +157,13 @@ static int refuse_unknown(const char *word)
         fprintf(stderr,
                 "sierradb: unknown command '%s'; `sierradb --help` shows all. A node starts "
                 "without one: `sierradb -d DIR`\n",
-                word);
+                censor_value(word).text);
     return 2;
 }
 
 static int dump_run(const struct options *options)
 {
+    output_guard(2); /* 1 would mean corruption. */
     if (options->words_count == 2)
         return dump_print(options->words[1], options_get(options, "payload") != NULL,
                           options_get(options, "json") != NULL);

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/censor.h"
 #include "common/clock.h"
 
 #define FILE_BYTES_MAX (4U << 20)
@@ -325,7 +326,7 @@ static bool read_file(struct access *access, enum opener_file file, const char *
     /* The list of old keys is empty once the last one is retired. */
     const bool is_read = len == 0 && (text->len > 0 || file == OPENER_ARCHIVE_OLD_KEYS);
     if (!is_read)
-        buf_printf(error, "%s: %s: %s", name, path, why);
+        buf_printf(error, "%s: %s: %s", name, fd < 0 ? censor_path(path, errno) : path, why);
     if (fd >= 0)
         close(fd);
     return is_read;

@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/censor.h"
 #include "common/lines.h"
 #include "common/secret_file.h"
 
@@ -135,8 +136,8 @@ static enum err read_text(struct opener *opener, enum opener_file which, const c
     int fd = opener_open(opener, which, path);
     if (fd < 0) {
         bool passes = opener_error_passes(errno);
-        enum err err =
-            refuse(error, name, "a file in PEM format, got '%.300s': %s", path, strerror(errno));
+        enum err err = refuse(error, name, "a file in PEM format, got '%.300s': %s",
+                              is_secret ? censor_path(path, errno) : path, strerror(errno));
         return passes ? ERR_AGAIN : err;
     }
     struct stat file;

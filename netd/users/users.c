@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/censor.h"
 #include "common/lines.h"
 #include "common/operator_key.h"
 #include "common/secret_file.h"
@@ -135,8 +136,8 @@ static bool parse_line(struct users *users, struct span line, const struct acts 
         struct buf why = {0};
         bool valid = user_apply(user, acts, word, &why);
         if (!valid)
-            buf_printf(error, "user %s, rule %u: %.*s", user->name, number, (int)why.len,
-                       (const char *)why.ptr);
+            buf_printf(error, "user %s, rule %u: %.*s", censor_value(user->name).text, number,
+                       (int)why.len, (const char *)why.ptr);
         buf_release(&why);
         if (!valid)
             return false;

@@ -16,6 +16,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/cli/output.h"
 #include "common/config_keys.h"
 #include "common/generation.h"
 #include "common/layout.h"
@@ -109,6 +110,7 @@ int archive_remove_run(const struct options *options)
 
 int archive_verify_run(const struct options *options)
 {
+    output_guard(EXIT_USAGE); /* 1 would mean corruption. */
     if (options->words_count != 2 || !tasks_is_archive(options->words[1]))
         return verify_run(options);
     return run_task(options, options->words[1],

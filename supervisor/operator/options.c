@@ -8,6 +8,7 @@
 
 #include "common/archive_url.h"
 #include "common/assert.h"
+#include "common/censor.h"
 #include "common/config_keys.h"
 #include "common/event_tags.h"
 #include "supervisor/node/meta.h"
@@ -20,6 +21,7 @@
 /* Where an installed package keeps its data. */
 #define INSTALLED_DIR "/var/lib/sierradb"
 
+static bool refuse_option(char **argv, const char *letters, const struct option *table);
 static bool take_letter(const char *by_letter[], int letter, const char *value);
 static bool take_letters(struct options *options, const char *const by_letter[]);
 static bool take_option(struct options *options, unsigned i, const char *value);
@@ -47,10 +49,13 @@ bool options_parse(int argc, char **argv, struct options *ret_options)
     }
     *ret_options = (struct options){.words = argv + 1};
     optind = 1;
+    opterr = 0;
     int option;
     const char *by_letter[UINT8_MAX + 1] = {0}; /* values; the command tells of which options */
     bool raw = false;                           /* what follows are the words of `run`: also -1 */
     while (!raw && (option = getopt_long(argc, argv, letters, table, NULL)) != -1) {
+        if (option == '?')
+            return refuse_option(argv, letters, table);
         if (option == WORD)
             ret_options->words[ret_options->words_count++] = optarg;
         else if (option >= OPTION_FIRST
@@ -66,12 +71,22 @@ bool options_parse(int argc, char **argv, struct options *ret_options)
            check_connect(options_get(ret_options, "connect"));
 }
 
+/* getopt's own message would repeat the value of --secret=VALUE. So it gets the word that it has
+ * just rejected once more, without the value, and says then what is wrong. Returns false. */
+static bool refuse_option(char **argv, const char *letters, const struct option *table)
+{
+    struct censored word = {.text = {'-', (char)optopt}};
+    if (optopt == 0 || optopt >= OPTION_FIRST)
+        word = censor_value(argv[optind - 1]);
+    optind = 0;
+    opterr = 1;
+    (void)getopt_long(2, (char *[]){argv[0], word.text, NULL}, letters, table, NULL);
+    fprintf(stderr, "Try `sierradb --help`.\n");
+    return false;
+}
+
 static bool take_letter(const char *by_letter[], int letter, const char *value)
 {
-    if (letter == '?') {
-        fprintf(stderr, "Try `sierradb --help`.\n"); /* getopt said what is wrong */
-        return false;
-    }
     if (by_letter[letter] != NULL && value != NULL) {
         fprintf(stderr, "sierradb: -%c is given twice\n", letter);
         return false;

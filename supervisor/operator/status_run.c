@@ -14,6 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/censor.h"
 #include "common/cli/terminal.h"
 #include "common/clock.h"
 #include "proto/client/commands.h"
@@ -222,7 +223,7 @@ static void print_reason(const struct wait *wait, const char *prefix)
 {
     const bool is_remote = wait->address != NULL;
     if (wait->reason.len > 0)
-        fprintf(stderr, "sierradb: %s%s%s%.*s\n", is_remote ? wait->address : "",
+        fprintf(stderr, "sierradb: %s%s%s%.*s\n", is_remote ? censor_value(wait->address).text : "",
                 is_remote ? ": " : "", prefix, (int)wait->reason.len,
                 (const char *)wait->reason.ptr);
 }
