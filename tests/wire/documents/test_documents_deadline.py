@@ -5,6 +5,7 @@ searched for in the nodes' files. The job erases the category `person` after 30 
 
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
@@ -46,17 +47,19 @@ def store(node: Node, marks: Iterable[int], stream: Callable[[int], str] = lambd
         db.execute(*(("XADD", stream(mark), "*", "event_name", "Seen", "payload", f"<mark {mark}>") for mark in marks))
 
 
-def begin_job(node: Node, clocks: Clocks | None, wait_s: int = DEADLINE_S) -> subprocess.Popen[str]:
-    """Starts the job with the time of these clocks, or with the machine's."""
+def begin_job(node: Node, clocks: Clocks | None, wait_s: int = DEADLINE_S,
+              args: list[str] | None = None) -> subprocess.Popen[str]:
+    """Starts the job with the time of these clocks, or with the machine's. Without `args`, it gets that time's date."""
     program = JOB.replace("9090", str(node.port)).replace("2 * 86400", str(wait_s))
-    if clocks:
-        program = program.replace("time.time()", str(clocks.now_ms() / 1000))
-    return subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                            text=True)
+    now = clocks.now_ms() / 1000 if clocks else time.time()
+    args = [time.strftime("%F", time.gmtime(now))] if args is None else args
+    return subprocess.Popen([sys.executable, "-c", program.replace("time.time()", str(now)), *args],
+                            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
-def run_job(node: Node, clocks: Clocks | None, wait_s: int = DEADLINE_S) -> tuple[int, str]:
-    with begin_job(node, clocks, wait_s) as job:
+def run_job(node: Node, clocks: Clocks | None, wait_s: int = DEADLINE_S,
+            args: list[str] | None = None) -> tuple[int, str]:
+    with begin_job(node, clocks, wait_s, args) as job:
         try:
             said, _ = job.communicate(timeout=2 * DEADLINE_S)
         finally:
@@ -148,6 +151,35 @@ def test_a_wrong_clock_fails_the_job(start: Start, moved: Start, clocks: Clocks)
     for node in right, wrong:
         with connect(node) as db:
             assert all(event.type == "Seen" for event in db.read("$ce-person"))
+
+
+@pytest.mark.parametrize("has_run", [False, True])
+def test_a_jump_of_the_clock_that_job_and_node_share_erases_nothing(moved: Start, clocks: Clocks,
+                                                                    has_run: bool) -> None:
+    node = moved(CONFIG)
+    store(node, range(10))
+    if has_run:
+        assert run_job(node, clocks, args=[]) == (0, "0 events are gone")
+    node.stop()
+    clocks.jump(40 * DAY_S)
+    store(node.start(), [10])
+    for args in [], [], [time.strftime("%F", time.gmtime())]:
+        code, said = run_job(node, clocks, args=args)
+        assert code == 1 and "the clock jumped" in said
+    with connect(node) as db:
+        assert [event.type for event in db.read("$ce-person")] == ["Seen"] * 11
+
+
+def test_regular_runs_need_no_date_and_an_outage_needs_it_once(moved: Start, clocks: Clocks) -> None:
+    node = moved(CONFIG)
+    store(node, range(10))
+    for run in range(1, 12):
+        clocks.advance(2.9 * DAY_S)
+        node.wait_ready()
+        assert run_job(node, clocks, args=[]) == (0, f"{10 if run == 11 else 0} events are gone")
+    clocks.advance(3.1 * DAY_S)
+    node.wait_ready()
+    assert [run_job(node, clocks, args=args)[0] for args in ([], None, [])] == [1, 0, 0]
 
 
 def test_events_without_a_position_fail_the_job(start: Start, next_port: Callable[[], int]) -> None:
