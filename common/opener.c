@@ -11,6 +11,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -19,9 +20,12 @@
 #include "common/assert.h"
 
 #define REPLY_MS_MAX 1000
+/* This bit of a request asks for the file's copy. */
+#define REQUEST_COPY 0x80U
 
 struct serving {
     struct opener_paths paths;
+    int copies[OPENER_COPIES]; /* the thread's own descriptors; 0: none */
     int fd;
 };
 
@@ -31,6 +35,8 @@ union control {
 };
 
 static void *serve(void *ctx);
+static int open_requested(const struct serving *serving, uint8_t request);
+static void free_serving(struct serving *serving);
 static int open_here(const char *path);
 static void send_reply(int to, int fd, int error);
 static int receive_reply(struct opener *opener, int wait_ms);
@@ -75,14 +81,17 @@ int opener_start(const struct opener_paths *paths)
     struct serving *serving = malloc(sizeof *serving);
     ASSERT(serving != NULL);
     *serving = (struct serving){.paths = *paths, .fd = ends[0]};
+    for (unsigned i = 0; i < OPENER_COPIES && paths->copies != NULL; i++) {
+        if (paths->copies[i] > 0 && paths->of[i] != NULL)
+            serving->copies[i] = fcntl(paths->copies[i], F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+    }
     pthread_t thread;
     int error = pthread_create(&thread, NULL, serve, serving);
     if (error == 0) {
         pthread_detach(thread);
         return ends[1];
     }
-    free(serving);
-    close(ends[0]);
+    free_serving(serving);
     close(ends[1]);
     errno = error;
     return -1;
@@ -90,7 +99,7 @@ int opener_start(const struct opener_paths *paths)
 
 int opener_open(struct opener *opener, enum opener_file file, const char *path)
 {
-    if (opener == NULL)
+    if (opener == NULL || (opener->is_direct && !opener->wants_copy))
         return open_here(path);
     if (opener->is_late) {
         int stale = receive_reply(opener, 0);
@@ -99,7 +108,7 @@ int opener_open(struct opener *opener, enum opener_file file, const char *path)
         if (opener->is_late)
             return -1;
     }
-    uint8_t request = (uint8_t)file;
+    uint8_t request = (uint8_t)(file | (opener->wants_copy ? REQUEST_COPY : 0));
     if (send(opener->fd, &request, 1, MSG_DONTWAIT | MSG_NOSIGNAL) != 1)
         return -1;
     return receive_reply(opener, REPLY_MS_MAX);
@@ -115,22 +124,43 @@ static void *serve(void *ctx)
     struct serving *serving = ctx;
     pthread_setname_np(pthread_self(), "opener"); /* the name that `top -H` shows */
     for (;;) {
-        uint8_t file;
-        ssize_t len = recv(serving->fd, &file, 1, 0);
+        uint8_t request;
+        ssize_t len = recv(serving->fd, &request, 1, 0);
         if (len < 0 && errno == EINTR)
             continue;
         if (len <= 0)
             break;
-        const char *path = file < OPENER_FILES ? serving->paths.of[file] : NULL;
-        errno = EPERM;
-        int fd = path != NULL ? open_here(path) : -1;
+        int fd = open_requested(serving, request);
         send_reply(serving->fd, fd, fd < 0 ? errno : 0);
         if (fd >= 0)
             close(fd);
     }
+    free_serving(serving);
+    return NULL;
+}
+
+/* A copy is opened anew, so that each reader has its own offset. */
+static int open_requested(const struct serving *serving, uint8_t request)
+{
+    const unsigned copied = request ^ REQUEST_COPY;
+    const char *path = request < OPENER_FILES ? serving->paths.of[request] : NULL;
+    char copy[32];
+    if (copied < OPENER_COPIES && serving->copies[copied] > 0) {
+        snprintf(copy, sizeof copy, "/proc/self/fd/%d", serving->copies[copied]);
+        path = copy;
+    }
+    errno = EPERM;
+    return path != NULL ? open_here(path) : -1;
+}
+
+static void free_serving(struct serving *serving)
+{
+    for (unsigned i = 0; i < OPENER_COPIES; i++) {
+        if (serving->copies[i] > 0)
+            close(serving->copies[i]);
+    }
     close(serving->fd);
     free(serving);
-    return NULL;
 }
 
 static int open_here(const char *path)

@@ -23,6 +23,8 @@ enum err netd_loop_init(struct netd_loop *loop, uv_loop_t *uv, struct config *co
 {
     netd_env_posix_init(&loop->env, uv);
     sockets_init(&loop->sockets, uv);
+    loop->opener = (struct opener){.fd = args->opener_fd, .is_direct = true};
+    loop->sockets.tls.opener = loop->sockets.accounts_file.opener = &loop->opener;
     const struct netd_world world = {.env = &loop->env.env,
                                      .io = &loop->sockets.io,
                                      .log = log,

@@ -14,6 +14,7 @@ struct netd_loop {
     struct netd netd;
     struct netd_env_posix env;
     struct sockets sockets;
+    struct opener opener;
     struct child *child; /* set once the supervisor's link is open */
     struct turns turns;
     uv_timer_t tick;

@@ -15,7 +15,6 @@ struct daemon {
     struct child_args args;
     struct config config;
     struct log log;
-    struct opener opener;
     uv_loop_t loop;
 };
 
@@ -123,8 +122,7 @@ int main(int argc, char **argv)
         .on_stats = on_stats,
     };
     sandbox_enter_netd(&daemon->config, &daemon->log);
-    daemon->opener.fd = daemon->args.opener_fd;
-    running->sockets.tls.opener = running->sockets.accounts_file.opener = &daemon->opener;
+    running->opener.is_direct = false;
     running->sockets.senders = senders_new(running->env.env.processors);
     enum err err =
         child_open(&daemon->loop, &daemon->args, &daemon->log, &callbacks, &running->child);

@@ -40,6 +40,8 @@ void child_init(int argc, char **argv, const char *proc, struct child_args *ret_
                 struct config *ret_config, struct log *ret_log)
 {
     uint64_t parent;
+    if (argc == 2 && strcmp(argv[1], "--version") == 0)
+        _exit(dprintf(STDOUT_FILENO, "%s\n", SIERRADB_VERSION) > 0 ? EXIT_SUCCESS : EXIT_FAILURE);
     parse_args(argc, argv, ret_args, &parent);
     unsigned keep = (unsigned)ret_args->config_fd;
     if (keep > 3)

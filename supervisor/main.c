@@ -12,6 +12,7 @@
 #include "supervisor/backup/backup.h"
 #include "supervisor/backup/restore.h"
 #include "supervisor/check_files.h"
+#include "supervisor/check_reload.h"
 #include "supervisor/client/deletions.h"
 #include "supervisor/client/events.h"
 #include "supervisor/client/find.h"
@@ -206,9 +207,9 @@ static int check_config(const struct options *options)
     }
     warn_of_secrets(options, &config);
     config_print_shown(&config, &text);
-    bool valid = check_files(&config);
+    bool valid = check_files(&config) && check_reload(&config);
     if (valid)
-        printf("# The configuration is valid. In full:\n%.*s", (int)text.len, (char *)text.ptr);
+        printf(RELOAD_VALID " In full:\n%.*s", (int)text.len, (char *)text.ptr);
     buf_release(&text);
     config_release(&config);
     return valid ? EXIT_SUCCESS : EXIT_FAILURE;
@@ -218,13 +219,12 @@ static int run_node(const struct options *options, struct launch *launch)
 {
     struct config config;
     struct buf error = {0};
-    enum err err = ERR_OK;
     launch_defer_reload();
     if (launch->is_restart)
         launch_take_config(launch, &config);
-    else if ((err = load_for_node(options, &config)) == ERR_OK)
-        warn_of_secrets(options, &config);
-    if (err == ERR_OK) {
+    if (launch->is_restart || load_for_node(options, &config) == ERR_OK) {
+        if (!launch->is_restart)
+            warn_of_secrets(options, &config);
         launch_record(launch, &config);
         if (restored_take(&config, &error) == ERR_OK && unused_clear(&config, &error) == ERR_OK)
             node_run(&config, launch);

@@ -80,6 +80,8 @@ ROOMS = {
     "bucketd/readonly": "bucketd/core/env.h bucketd/core/log",
 
     "supervisor/node": "bucketd/core/log/format.h proto/client/control.h",
+    "supervisor/node/live_files.c": "archived/storage/access.h netd/clients/users_file.h netd/commands/act_table.h"
+                                    " netd/tls/certificate.h",
     "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/groups bucketd/core/index bucketd/core/log"
                         " bucketd/core/holds/file.h bucketd/core/runs/file.h bucketd/core/runs/format.h"
                         " bucketd/core/tables/file.h bucketd/core/tables/format.h bucketd/core/tables/load.h"
@@ -105,7 +107,7 @@ ROOMS = {
 
     "supervisor": "supervisor/client supervisor/node supervisor/operator supervisor/files supervisor/backup"
                   " netd/tls/certificate.h netd/clients/users_file.h netd/commands/act_table.h netd/users"
-                  " archived/storage/access.h common/cli/output.h",
+                  " archived/storage/access.h common/cli/output.h proto/client/control.h",
 }
 
 

@@ -99,10 +99,12 @@ int main(int argc, char **argv)
     snprintf(webd->cookie, sizeof webd->cookie, "sierradb-%.8s-%u", id, config.node.index);
     struct certificate_look look = {0};
     webd->is_secure = certificate_is_configured(&config);
+    struct opener opener = {.fd = args.opener_fd, .is_direct = true};
     if (webd->is_secure)
-        renewal_wait(&config, NULL, &log, &look, &webd->certificate);
+        renewal_wait(&config, &opener, &log, &look, &webd->certificate);
     webd->sampler = sampler_new(&config, &log); /* it opens a file */
     sandbox_enter_webd(&config, &log);
+    opener.is_direct = false;
     sampler_start(webd->sampler);
     if (begin(webd) == NULL) {
         log_error(&log, "web.not_started", NULL);
@@ -110,7 +112,7 @@ int main(int argc, char **argv)
     }
     if (webd->is_secure) {
         struct certificate renewed;
-        renewal_wait(&config, &(struct opener){.fd = args.opener_fd}, &log, &look, &renewed);
+        renewal_wait(&config, &opener, &log, &look, &renewed);
         /* The library can't replace a certificate that it uses. Its threads still work. */
         _exit(CHILD_EXIT_AGAIN);
     }

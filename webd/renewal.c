@@ -1,6 +1,7 @@
 /* Waits for a new TLS certificate for the console. Once a second it checks whether the files have
  * changed, and returns only when they hold a usable certificate with its key. A bad one is logged
- * and waited out, and a temporary error is retried. */
+ * and waited out, and a temporary error is retried. At the start of the process, while its opener
+ * is direct, the supervisor's copy stands in for a bad one. */
 #include "webd/renewal.h"
 
 #include <unistd.h>
@@ -10,7 +11,7 @@
 void renewal_wait(const struct config *config, struct opener *opener, const struct log *log,
                   struct certificate_look *look, struct certificate *ret_certificate)
 {
-    for (bool tries_again = false;; sleep(LOOK_S)) {
+    for (bool tries_again = opener->is_direct;; sleep(LOOK_S)) {
         if (!certificate_has_changed(config, look) && !tries_again)
             continue;
         struct buf error = {0};
@@ -22,5 +23,7 @@ void renewal_wait(const struct config *config, struct opener *opener, const stru
                       (const char *)error.ptr);
         tries_again = err == ERR_AGAIN;
         buf_release(&error);
+        if (opener->is_direct && certificate_read_copy(config, opener, ret_certificate))
+            return;
     }
 }

@@ -13,6 +13,8 @@
 #define LOOK_MS 250U
 
 static void take_file(struct clients *clients, struct accounts_file *source);
+static bool read_copy(const struct clients *clients, struct opener *opener,
+                      struct users_file *ret_file);
 
 static bool is_same(const struct stat *a, const struct stat *b)
 {
@@ -52,11 +54,12 @@ static void take_file(struct clients *clients, struct accounts_file *source)
     const bool is_told = err == ERR_AGAIN && source->tries_again;
     source->tries_again = err == ERR_AGAIN;
     accounts->wrong.len = 0;
-    if (err == ERR_OK) {
+    if (err == ERR_OK || (err == ERR_CONFIG && accounts->users == NULL &&
+                          read_copy(clients, source->opener, &file))) {
         accounts->hash = file.hash;
         accounts_take_over(clients, file.users);
         accounts->locked_out = !users_admit_anybody(file.users);
-        if (accounts->locked_out)
+        if (accounts->locked_out && err == ERR_OK)
             buf_printf(&error, USERS_ADMIT_NOBODY);
     }
     accounts->locked_out |= accounts->users == NULL;
@@ -69,4 +72,19 @@ static void take_file(struct clients *clients, struct accounts_file *source)
         log_error(clients->log, "users.refused", "reason=\"%.*s\"", (int)accounts->wrong.len,
                   (const char *)accounts->wrong.ptr);
     buf_release(&error);
+}
+
+/* Reads the users that were in force before the node's restart (common/opener.h). */
+static bool read_copy(const struct clients *clients, struct opener *opener,
+                      struct users_file *ret_file)
+{
+    struct buf ignored = {0};
+    if (opener == NULL)
+        return false;
+    opener->wants_copy = true;
+    const enum err err = users_file_read(clients->config, opener, clients->accounts.acts,
+                                         &(struct stat){0}, ret_file, &ignored);
+    opener->wants_copy = false;
+    buf_release(&ignored);
+    return err == ERR_OK;
 }

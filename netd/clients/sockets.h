@@ -35,7 +35,7 @@ struct sockets {
     uint64_t accept_warning_at_ms;
 
     struct accounts_file {
-        struct opener *opener; /* set when the sandbox is entered */
+        struct opener *opener;
         /* The file's status when it was last read, and when it was last looked at. */
         struct stat read, seen;
         bool tries_again; /* The file couldn't be opened just now. */

@@ -37,6 +37,8 @@ void split_on_stored(struct cluster *cluster, const struct msg_split_stored *sto
     split->parent_generation = stored->parent_generation;
     split->has_leftovers = stored->has_leftovers;
     split->awaits_archive = stored->awaits_archive;
+    split->awaits_file.len = 0;
+    buf_append_span(&split->awaits_file, stored->awaits_file);
     if (split_plan_read(stored->plan, &plan) && is_of_this_store(cluster, &plan) &&
         split_revision(&plan) != split_revision(&split->stored.plan)) {
         split->failure.len = 0;
@@ -86,11 +88,12 @@ void split_on_gossip(struct cluster *cluster, uint32_t node, struct span records
         hear_plan(cluster, &plan);
     hear_step(cluster, said.step);
     struct split_word *word = word_of(cluster, node);
-    word->failure.len = 0;
+    word->failure.len = word->awaits_file.len = 0;
     buf_append_span(&word->failure, said.failure);
+    buf_append_span(&word->awaits_file, said.awaits_file);
     const bool is_news = said.plan.len > 0 || differ(&word->said, &said);
     word->said = said;
-    word->said.plan = word->said.failure = (struct span){0};
+    word->said.plan = word->said.failure = word->said.awaits_file = (struct span){0};
     if (is_news)
         split_update(cluster);
 }
@@ -226,11 +229,13 @@ static void describe_self(struct cluster *cluster)
     staged_describe(cluster, &own);
     const bool is_urgent = differ(&word->said, &own);
     word->said = own;
-    word->failure.len = 0;
+    word->failure.len = word->awaits_file.len = 0;
     buf_append_span(&word->failure, buf_span(&split->failure));
+    buf_append_span(&word->awaits_file, buf_span(&split->awaits_file));
     if (cluster->peers == NULL)
         return;
     own.failure = buf_span(&split->failure);
+    own.awaits_file = buf_span(&split->awaits_file);
     own.plan = rounds_some_peer_lags(cluster) ? buf_span(&split->newest.packed) : (struct span){0};
     split->gossip.len = 0;
     rec_pack_split_node(&split->gossip, &own);

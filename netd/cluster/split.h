@@ -42,7 +42,7 @@ struct staged {
 /* A node's last gossip about the split. */
 struct split_word {
     struct rec_split_node said; /* the record without its strings */
-    struct buf failure;
+    struct buf failure, awaits_file;
 };
 
 /* A change for the leader of SPLIT_BUCKET. */
@@ -57,6 +57,7 @@ struct split {
     struct kept_plan newest; /* the newest plan that this node has heard of */
     struct kept_plan stored; /* the plan that the supervisor has stored */
     bool has_switched, has_leftovers, awaits_archive;
+    struct buf awaits_file;
     uint64_t parent_generation;
     /* Why the supervisor or a staged replica has failed; it lasts as long as the plan. */
     struct buf failure;

@@ -45,6 +45,13 @@ struct split_tally rounds_tally(const struct cluster *cluster)
             tally.stage = stage < tally.stage ? stage : tally.stage;
         }
     }
+    /* A node without children restarts at the switch, too. */
+    for (uint32_t node = 0; cluster->peers != NULL && node < peers_count(cluster->peers); node++) {
+        if (split->words[node].awaits_file.len > 0 && is_alive(cluster, node)) {
+            tally.stage = min_u64(tally.stage, STAGE_COPYING);
+            tally.last_node = node;
+        }
+    }
     return tally;
 }
 
@@ -193,8 +200,12 @@ static void explain_wait(const struct cluster *cluster, const struct split_tally
 {
     const struct split *split = &cluster->split;
     const uint32_t node = tally->last_node;
+    const struct buf *file = &split->words[node].awaits_file;
     if (tally->stage < STAGE_READY && !is_alive(cluster, node))
         buf_printf(out, "waiting for node %u, which is unreachable", node);
+    else if (file->len > 0)
+        buf_printf(out, "waiting for a file on node %u: %.*s", node, (int)file->len,
+                   (const char *)file->ptr);
     else if (split->failed_rounds > 0)
         buf_printf(out, "%" PRIu64 " attempt%s to switch failed, the last because node %u was late",
                    split->failed_rounds, split->failed_rounds == 1 ? "" : "s", split->late_node);

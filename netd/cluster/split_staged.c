@@ -99,7 +99,7 @@ void staged_describe(const struct cluster *cluster, struct rec_split_node *own)
     if (split->staged == NULL)
         return;
     own->awaits_archive = split->awaits_archive;
-    own->stage = split->awaits_archive ? STAGE_COPYING : STAGE_READY;
+    own->stage = split->awaits_archive || split->awaits_file.len > 0 ? STAGE_COPYING : STAGE_READY;
     own->permille = 1000;
     own->closed_step = SPLIT_STEP_SWITCHED;
     for (uint32_t child = 0; child < split->stored.plan.children; child++) {

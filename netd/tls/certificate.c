@@ -77,6 +77,19 @@ enum err certificate_read(const struct config *config, struct opener *opener,
     return ERR_OK;
 }
 
+bool certificate_read_copy(const struct config *config, struct opener *opener,
+                           struct certificate *ret_certificate)
+{
+    struct buf ignored = {0};
+    if (opener == NULL)
+        return false;
+    opener->wants_copy = true;
+    const enum err err = certificate_read(config, opener, ret_certificate, &ignored);
+    opener->wants_copy = false;
+    buf_release(&ignored);
+    return err == ERR_OK;
+}
+
 void certificate_release(struct certificate *certificate)
 {
     wipe(&certificate->key_text);

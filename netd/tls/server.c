@@ -66,7 +66,9 @@ static void load(struct tls_server *server, const struct config *config, const s
     enum err err = certificate_read(config, server->opener, &certificate, &error);
     bool is_told = err == ERR_AGAIN && server->tries_again;
     server->tries_again = err == ERR_AGAIN;
-    if (err == ERR_OK) {
+    const bool is_copy = err == ERR_CONFIG && server->context == NULL &&
+                         certificate_read_copy(config, server->opener, &certificate);
+    if (err == ERR_OK || is_copy) {
         context = new_context(&certificate);
         if (context == NULL) {
             buf_printf(&error, "OpenSSL refuses it: %s", ERR_reason_error_string(ERR_peek_error()));
@@ -81,6 +83,8 @@ static void load(struct tls_server *server, const struct config *config, const s
     if (context != NULL) {
         SSL_CTX_free(server->context); /* connections that use it keep it */
         server->context = context;
+    }
+    if (context != NULL && !is_copy) {
         log_info(log, "certificate.loaded", "file=\"%s\" expires_s=%lu",
                  config->network.tls_cert_file, server->expires_s);
         if ((uint64_t)time(NULL) >= server->expires_s)

@@ -17,7 +17,7 @@
 struct tls_server {
     SSL_CTX *context;             /* NULL: no certificate, or none that can be served */
     uint64_t begins_s, expires_s; /* the served certificate's validity, in Unix time */
-    struct opener *opener;        /* set when the sandbox is entered */
+    struct opener *opener;
     bool tries_again; /* Opening the files has failed for now, so the next check retries. */
     struct certificate_look look;
     uint64_t look_at_ms; /* when the files are next checked for changes */

@@ -14,6 +14,8 @@
 #define CONTROL_AUTOREPLACE 100
 /* The supervisor waits so long for netd to commit the plan of a split, or its cancellation. */
 #define CONTROL_SPLIT_MS_MAX 30000U
+/* The supervisor kills the trial of a reload after this time. */
+#define CONTROL_TRIAL_MS_MAX 30000U
 
 struct control;
 

@@ -118,6 +118,7 @@ struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct 
     helper->spec.program = program;
     helper->spec.gets_credentials = row->gets_credentials;
     helper->spec.opens = row->files(config);
+    helper->spec.opens.copies = launch->copies;
     ASSERT(uv_timer_init(loop, &helper->timer) == 0);
     helper->timer.data = helper;
     if (!row->listens) {

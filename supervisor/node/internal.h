@@ -13,6 +13,7 @@
 #include "supervisor/node/control.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/helpers.h"
+#include "supervisor/node/live_files.h"
 #include "supervisor/node/meta.h"
 #include "supervisor/node/node.h"
 #include "supervisor/node/ports.h"
@@ -66,7 +67,7 @@ struct archive_report {
     struct buf buckets, error, stats, checks;
     enum archive_prefix prefix;
     bool are_positions_off;
-    struct buf note; /* as netd has it */
+    struct buf note;   /* as netd has it */
     struct buf advice; /* for an empty node whose archive names other members; ends with a NUL */
 };
 
@@ -111,6 +112,7 @@ struct node_split {
     struct buf told;     /* the last split_stored on this link to netd */
     struct split_removal removal;
     struct staged_upload upload;
+    struct live_files files;
     bool children_serve;       /* as in split_facts */
     uint64_t permille, rounds; /* of netd's last report_split */
     uint64_t copied_ms;        /* since when `permille` is 1000; 0: it isn't */
@@ -120,8 +122,14 @@ struct node_split {
 
 /* A reload that an operator has asked for. */
 struct reload {
-    bool is_wanted;      /* a request waits for its turn */
-    const char *program; /* what the stopping node executes; NULL: it restarts instead */
+    bool is_wanted;      /* a request waits for its trial */
+    bool has_passed;     /* the stopping node executes `program` */
+    const char *program; /* that of the last trial */
+    uv_process_t *trial; /* NULL: none runs */
+    int output_fd;       /* a file in memory with the trial's output */
+    uint64_t until_ms;   /* the trial is killed then */
+    uint64_t token;      /* the control socket's, if a command waits; else 0 */
+    struct buf refusal;  /* why the last request failed; empty: it didn't */
 };
 
 /* The join of an empty node. */
@@ -187,13 +195,21 @@ static inline uint64_t node_now_ms(void)
 void life_stop(struct node *node, uint64_t now_ms);
 /* Kills the processes, and restarts with the same programs and settings (launch.h). */
 void life_reload(struct node *node, const char *reason);
-/* The same with the installed programs and the present settings, as SIGUSR2 asks. */
-void life_ask_reload(struct node *node);
 /* A signal that comes while the supervisor starts again waits for its handler. */
 void life_hold_signals(bool holds);
 /* Does what is due, which may be the end of the process. Returns when it wants to be called next.
  */
 uint64_t life_turn(struct node *node, uint64_t now_ms);
+
+/* --- reload.c --- */
+/* Asks for a start with the installed programs and the present settings, if those pass a trial. */
+void reload_ask(struct node *node);
+/* The same for a command. False: control_answer follows. */
+bool reload_answer(struct node *node, uint64_t token, struct buf *answer);
+/* Returns when it wants to be called next. */
+uint64_t reload_turn(struct node *node, uint64_t now_ms);
+/* Packs a report_problem record if the last request was refused. */
+void reload_pack_note(const struct node *node, struct buf *notes);
 
 /* --- archive_stop.c --- */
 void archive_stop_on_report(struct node *node, const struct msg_archive_req *report);
@@ -259,7 +275,7 @@ void empty_node_pack_note(const struct node *node, struct buf *notes);
 /* Why an unborn node isn't ready; it names nothing that is private. */
 const char *empty_node_waits_for(const struct node *node);
 void empty_node_answer_reload(struct node *node, const struct msg_reload_req *request,
-                         struct buf *answer);
+                              struct buf *answer);
 
 /* --- requests.c: what operators ask for --- */
 bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struct buf *answer);

@@ -27,13 +27,14 @@
 struct handover {
     char installed[PATH_MAX];
     int program_fds[PROGRAM_KINDS];
+    int copies[OPENER_COPIES];
     bool was_ready;
 };
 
 static void find_installed(struct launch *launch);
 static void list_descriptors(struct buf *fds);
 static void read_handover(struct launch *launch, int fd);
-static bool is_program(const struct launch *launch, int fd);
+static bool is_handed_over(const struct launch *launch, int fd);
 static bool is_for_secret(const struct config_key *key);
 static void put_string(struct buf *out, const char *text);
 static const char *take_string(const char **rest);
@@ -53,7 +54,7 @@ void launch_init(struct launch *launch, int argc, char **argv)
     }
     /* What a careless parent left open must not reach the children. */
     for (size_t i = 0; i < BUF_COUNT(int, &list); i++) {
-        if (is_program(launch, fds[i]) || ports_inherit(&launch->kept, fds[i]))
+        if (is_handed_over(launch, fds[i]) || ports_inherit(&launch->kept, fds[i]))
             (void)fcntl(fds[i], F_SETFD, FD_CLOEXEC);
         else
             close(fds[i]);
@@ -120,12 +121,9 @@ void launch_record(struct launch *launch, const struct config *config)
         buf_printf(&launch->settings, "%u", config_origin_of(config, key->section, key->name));
         put_string(&launch->settings, where != NULL ? where : "");
     }
-    for (enum program_kind kind = 0; kind < PROGRAM_KINDS && !launch->is_restart; kind++) {
-        char name[32];
-        (void)snprintf(name, sizeof name, "sierradb-%s", launch_program_name(kind));
-        /* A missing program has no path, and is reported where it is needed. */
-        (void)!process_find_program(name, launch_program_name(kind), &launch->programs[kind]);
-    }
+    /* A missing program has no path, and is reported where it is needed. */
+    for (enum program_kind kind = 0; kind < PROGRAM_KINDS && !launch->is_restart; kind++)
+        (void)!launch_find_program(kind, &launch->programs[kind]);
 }
 
 void launch_restart(const struct launch *launch, const struct config *in_force)
@@ -137,6 +135,10 @@ void launch_restart(const struct launch *launch, const struct config *in_force)
         const struct program *program = &launch->programs[i];
         head.program_fds[i] = program->path != NULL ? program->fd : -1;
         (void)fcntl(head.program_fds[i], F_SETFD, 0);
+    }
+    for (unsigned i = 0; i < OPENER_COPIES; i++) {
+        head.copies[i] = launch->copies[i];
+        (void)fcntl(head.copies[i], F_SETFD, 0);
     }
     buf_append(&bytes, &head, sizeof head);
     for (unsigned i = 0; i < PROGRAM_KINDS; i++)
@@ -154,6 +156,13 @@ void launch_restart(const struct launch *launch, const struct config *in_force)
     const int fd = process_seal(&bytes);
     if (fcntl(fd, F_SETOWN, getpid()) == 0 && fcntl(fd, F_SETFD, 0) == 0)
         execv(LAUNCH_RUNNING_PROGRAM, launch->argv);
+}
+
+enum err launch_find_program(enum program_kind kind, struct program *ret_program)
+{
+    char name[32];
+    (void)snprintf(name, sizeof name, "sierradb-%s", launch_program_name(kind));
+    return process_find_program(name, launch_program_name(kind), ret_program);
 }
 
 const char *launch_program_name(enum program_kind kind)
@@ -208,6 +217,7 @@ static void read_handover(struct launch *launch, int fd)
     ASSERT(bytes->len > sizeof head);
     memcpy(&head, bytes->ptr, sizeof head);
     memcpy(launch->installed, head.installed, sizeof head.installed);
+    memcpy(launch->copies, head.copies, sizeof head.copies);
     launch->is_restart = true;
     launch->was_ready = head.was_ready;
     const char *rest = (const char *)bytes->ptr + sizeof head;
@@ -219,10 +229,14 @@ static void read_handover(struct launch *launch, int fd)
     buf_consume(bytes, (size_t)(rest - (const char *)bytes->ptr));
 }
 
-static bool is_program(const struct launch *launch, int fd)
+static bool is_handed_over(const struct launch *launch, int fd)
 {
     for (unsigned i = 0; i < PROGRAM_KINDS; i++) {
         if (launch->programs[i].path != NULL && launch->programs[i].fd == fd)
+            return true;
+    }
+    for (unsigned i = 0; i < OPENER_COPIES; i++) {
+        if (launch->copies[i] == fd)
             return true;
     }
     return false;

@@ -14,6 +14,12 @@
 #include "supervisor/node/process.h"
 
 #define LAUNCH_RUNNING_PROGRAM "/proc/self/exe"
+/* In the environment of a reload's trial: the running node's data directory, and the numbers of
+ * its ports, each between commas. Any version would refuse a name that begins with SIERRADB_. */
+#define RELOAD_DIR   "RELOADING_SIERRADB_DIR"
+#define RELOAD_PORTS "RELOADING_SIERRADB_PORTS"
+/* Every version prints this when --check-config has passed. */
+#define RELOAD_VALID "# The configuration is valid."
 
 enum program_kind { PROGRAM_NETD, PROGRAM_BUCKETD, PROGRAM_WEBD, PROGRAM_ARCHIVED };
 #define PROGRAM_KINDS 4U
@@ -24,8 +30,9 @@ struct launch {
     struct ports kept; /* by the program before the exec, and not yet in use again */
     struct program programs[PROGRAM_KINDS];
     struct buf settings; /* as they were loaded, before the node completed them from its data */
+    int copies[OPENER_COPIES]; /* of live files (live_files.h); 0: none */
     bool is_restart;
-    bool was_ready; /* with is_restart: the node was ready until the restart began */
+    bool was_ready; /* the node is in the switch of a split, and was ready before it */
 };
 
 /* Takes the ports and the handover if there are any, and closes all other descriptors from 3 on. */
@@ -41,5 +48,6 @@ void launch_record(struct launch *launch, const struct config *config);
 /* Executes the running program with a handover. `in_force` supplies the secrets, which the node may
  * have made or read since launch_record. Returns only if the exec fails, with errno set. */
 void launch_restart(const struct launch *launch, const struct config *in_force);
+enum err launch_find_program(enum program_kind kind, struct program *ret_program) MUST_CHECK;
 /* Returns "netd" and its like. The program's file is sierradb-NAME. */
 const char *launch_program_name(enum program_kind kind);

@@ -28,7 +28,7 @@ void life_stop(struct node *node, uint64_t now_ms)
     const bool is_first = node->stop_ms == 0;
     const bool is_reloading = node->reloads;
     node->stop_ms = now_ms;
-    node->reloads = false;
+    node->reloads = node->launch.was_ready = false;
     if (is_first && archived != NULL && !node->meta->is_unborn) {
         helper_finish(archived);
         /* The processes have their own time afterwards. Both together stay below the grace periods
@@ -51,6 +51,7 @@ void life_reload(struct node *node, const char *reason)
     log_info(&node->log, "node.reloading", "reason=\"%s\"", reason);
     node->stop_ms = node_now_ms();
     node->reloads = true;
+    live_files_look(&node->split.files, node->config, node->launch.copies);
     supervisor_kill_all(&node->supervisor, node->stop_ms);
     for (unsigned i = 0; i < node->ports.count; i++)
         ports_keep(node->ports.fds[i]);
@@ -58,21 +59,6 @@ void life_reload(struct node *node, const char *reason)
         helper_keep_port(node->helpers[i]);
     snprintf(state, sizeof state, "RELOADING=1\nMONOTONIC_USEC=%lu", uv_hrtime() / 1000);
     notify_manager(&node->log, state);
-}
-
-void life_ask_reload(struct node *node)
-{
-    node->reload.is_wanted = node->stop_ms != 0;
-    if (node->stop_ms != 0)
-        return;
-    node->reload.program = node->launch.installed;
-    if (access(node->launch.installed, X_OK) != 0) {
-        log_warn(&node->log, "node.program_unusable",
-                 "program=\"%s\" error=\"%s\" effect=\"the running version starts again\"",
-                 node->launch.installed, strerror(errno));
-        node->reload.program = LAUNCH_RUNNING_PROGRAM;
-    }
-    life_reload(node, "SIGUSR2");
 }
 
 void life_hold_signals(bool holds)
@@ -104,13 +90,13 @@ static void exec_for_reload(const struct node *node)
 /* The process id stays, so a container or a service manager goes on watching this node. */
 static _Noreturn void start_again(struct node *node, uint64_t now_ms)
 {
-    const char *program = node->reload.program;
+    const char *program = node->reload.has_passed ? node->reload.program : NULL;
     log_info(&node->log, "node.starting_again", "program=\"%s\" stop_ms=%lu",
              program != NULL ? program : LAUNCH_RUNNING_PROGRAM, now_ms - node->stop_ms);
     life_hold_signals(true);
     if (program != NULL)
         exec_for_reload(node);
-    else if (node->reload.is_wanted)
+    else if (node->reload.is_wanted || node->reload.trial != NULL)
         (void)raise(SIGUSR2); /* It stays pending across the exec. */
     launch_restart(&node->launch, node->config);
     log_error(&node->log, "node.not_reloaded", "error=\"%s\"", strerror(errno));

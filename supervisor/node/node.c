@@ -329,6 +329,7 @@ static bool start_child(void *ctx, unsigned number, uint64_t boot)
         spec.shelves = (struct process_fds){node->shelves.readable, node->shelves.count};
         spec.ports = (struct process_fds){node->ports.fds, node->ports.count};
         spec.opens = opener_paths_of(node->config, true);
+        spec.opens.copies = node->launch.copies;
     } else if (c->kind == CHILD_STAGED) {
         split_fill_spec(node, c->index, &spec);
     } else if (node->shelves.count > 0) {
@@ -504,7 +505,7 @@ static void on_signal(uv_signal_t *handle, int number)
         return;
     }
     if (number == SIGUSR2) {
-        life_ask_reload(node);
+        reload_ask(node);
         return;
     }
     /* A terminal or a service manager may send one wish to stop twice: to the group and to the
@@ -557,6 +558,7 @@ static void end_turn(void *ctx)
     start_processes(node, now_ms);
     grow_turn(node, now_ms);
     uint64_t next_ms = split_turn(node, now_ms);
+    next_ms = min_u64(next_ms, reload_turn(node, now_ms));
     next_ms = min_u64(next_ms, life_turn(node, now_ms));
     if (node->is_started)
         next_ms = min_u64(next_ms, supervisor_tick(&node->supervisor, now_ms));

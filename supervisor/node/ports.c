@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -71,6 +72,34 @@ enum err ports_try_cluster(const struct config *config, struct buf *error)
         return ERR_IO;
     close(fd);
     return ERR_OK;
+}
+
+enum err ports_try_new(const struct config *config, const char *own, struct buf *error)
+{
+    const bool has_peers = config_has_others(config) || config_joins(config);
+    struct wanted_port wanted[] = {
+        {.key = "network.client_address", .address = config->network.client_address},
+        {.key = "network.sentinel_address", .address = config->network.sentinel_address},
+        {.key = "network.cluster_address",
+         .address = has_peers ? config->network.cluster_address : ""}};
+    struct ports opened = {0}; /* They stay open, so that two keys can't get one port. */
+    for (unsigned i = 0; i < sizeof wanted / sizeof *wanted && error->len == 0; i++) {
+        char port[16];
+        if (wanted[i].address[0] == '\0')
+            continue;
+        snprintf(port, sizeof port, ",%u,", address_port(wanted[i].address));
+        int fd = open_port(NULL, wanted[i].address, error);
+        bool is_own = fd < 0 && errno == EADDRINUSE && strstr(own, port) != NULL;
+        for (unsigned k = 0; k < i; k++)
+            is_own &= wanted[k].address[0] == '\0' ||
+                      address_port(wanted[k].address) != address_port(wanted[i].address);
+        if (fd < 0 && !is_own)
+            fd = open_port(wanted[i].key, wanted[i].address, error);
+        if (fd >= 0)
+            opened.fds[opened.count++] = fd;
+    }
+    ports_close(&opened);
+    return error->len == 0 ? ERR_OK : ERR_IO;
 }
 
 void ports_close(struct ports *ports)

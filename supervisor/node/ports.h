@@ -31,6 +31,9 @@ enum err ports_listen(const struct config *config, struct ports *kept, struct po
                       struct buf *error) MUST_CHECK;
 /* Only the port for other nodes, which netd opens itself. */
 enum err ports_try_cluster(const struct config *config, struct buf *error) MUST_CHECK;
+/* Tries the addresses of a reload. `own` has the port numbers of the running node, each between
+ * commas, and those may be in use. */
+enum err ports_try_new(const struct config *config, const char *own, struct buf *error) MUST_CHECK;
 /* The node stops: the port ends with netd. */
 void ports_close(struct ports *ports);
 

@@ -66,6 +66,7 @@ void report_status(const struct node *node, struct buf *answer)
     struct buf processes = {0}, waits_for = {0}, problems = {0}, note = {0}, notes = {0};
     archive_pack_note(node, &note);
     password_pack_notes(node->config, (struct span){0}, &notes);
+    reload_pack_note(node, &notes);
     const char *state = pack_processes(node, &processes);
     bool faulty = pack_readiness(node, &waits_for, &problems);
     if (faulty && node->supervisor.children[0].state == CHILD_UP)
@@ -128,7 +129,8 @@ static bool pack_readiness(const struct node *node, struct buf *waits_for, struc
     const struct supervisor *s = &node->supervisor;
     unsigned buckets = 0, lost = 0;
     bool faulty = false;
-    if (s->stopping != STOP_NONE)
+    const bool is_switching = node->launch.was_ready;
+    if (s->stopping != STOP_NONE && !is_switching)
         pack_text(waits_for, span_str("the node is stopping"));
     else if (node->meta->is_unborn)
         pack_text(waits_for, span_str(empty_node_waits_for(node)));
@@ -143,7 +145,8 @@ static bool pack_readiness(const struct node *node, struct buf *waits_for, struc
         bool counts = i > 0 && !node->children[i].comes;
         buckets += counts;
         lost += counts && ready_is_lost(&s->children[i], &word);
-        if (readiness == READY || (readiness == READY_SOON && node->children[i].comes))
+        if (readiness == READY ||
+            (readiness == READY_SOON && (node->children[i].comes || is_switching)))
             continue;
         bool waits = readiness != READY_NOT_SOON && !node->children[i].comes;
         faulty |= readiness != READY_SOON;

@@ -34,6 +34,9 @@ bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struc
         return ask_change(node, request->u.change_req, token, answer);
     if (request->tag == TAG_position_req)
         return ask_position(node, token, answer);
+    if (request->tag == TAG_restart_req &&
+        span_equal(request->u.restart_req.kind, span_str("supervisor")))
+        return reload_answer(node, token, answer);
     const bool is_archived = request->tag == TAG_archive_req;
     if (is_archived && request->u.archive_req.next_generation != 0) {
         archive_next_answer(node, &request->u.archive_req, answer);
@@ -371,6 +374,7 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
     buf_append_span(&notes, report->notes);
     password_pack_notes(config, report->nodes, &notes);
     empty_node_pack_note(node, &notes);
+    reload_pack_note(node, &notes);
     reply.notes = buf_span(&notes);
     archive_on_cluster(node, &reply);
     split_on_cluster(node, report);

@@ -4,7 +4,8 @@
  * 1. It stores each *plan* from netd in meta.json. The plan names the nodes of each child.
  * 2. It checks its limits and its disk, and runs its *staged* replicas of the children in DIR/next.
  *    If they can't go on, it reports a failure, for which the cluster cancels the plan.
- * 3. At the switch it writes meta.json and reloads. The parents then move to DIR/previous.
+ * 3. At the switch it writes meta.json and restarts. The parents then move to DIR/previous. It
+ * holds the switch while a file is broken that its new processes would need (live_files.h).
  * 4. A thread removes DIR/next after a cancel, and DIR/previous once the children serve.
  *
  * netd acts on a plan only when split_stored brings it back, and that message names only a plan
@@ -26,8 +27,12 @@
 #define LOOK_MS 100U
 /* A switch or a removal that the disk has refused is tried again after this time. */
 #define RETRY_MS 2000U
+/* After a switch, readiness overlooks starting processes for at most this time. */
+#define SWITCH_MS_MAX 30000U
 
 static void try_switch(struct node *node, uint64_t now_ms);
+static void end_switch_if_due(struct node *node, uint64_t now_ms);
+static void watch_files(struct node *node);
 static void watch_replicas(struct node *node);
 static void do_chore(struct node *node);
 static unsigned count_own(const struct node *node);
@@ -58,7 +63,7 @@ void split_on_plan(struct node *node, const struct msg_split_plan *plan)
     }
     supervisor_unstage(&node->supervisor);
     node->split.failure.len = 0;
-    node->split.permille = node->split.rounds = node->split.copied_ms = 0;
+    node->split.permille = node->split.rounds = node->split.copied_ms = node->split.look_ms = 0;
     meta_set_plan(meta, plan);
     log_info(&node->log, "split.plan", "number=%lu phase=%s buckets=%lu reason=\"%.*s\"",
              plan->number, split_phase_name(plan->phase), plan->children, (int)plan->reason.len,
@@ -68,6 +73,9 @@ void split_on_plan(struct node *node, const struct msg_split_plan *plan)
 void split_on_netd(struct node *node)
 {
     node->split.told.len = 0;
+    live_files_note_key(&node->split.files, node->config);
+    if (node->stop_ms == 0)
+        watch_files(node);
     tell_netd(node);
 }
 
@@ -115,24 +123,28 @@ uint64_t split_turn(struct node *node, uint64_t now_ms)
     struct node_split *split = &node->split;
     if (!node->is_started || node->stop_ms != 0)
         return UINT64_MAX;
+    end_switch_if_due(node, now_ms);
     if (split->switched.len > 0) {
         if (now_ms >= split->retry_ms)
             try_switch(node, now_ms);
         return split->retry_ms;
     }
-    if (!split_has_plan(&node->meta->split))
-        return UINT64_MAX;
     if (now_ms >= split->look_ms) {
         split->look_ms = now_ms + LOOK_MS;
         end_removal(node, now_ms);
         watch_replicas(node);
+        watch_files(node);
     }
-    archive_next_turn(node);
+    if (!split_has_plan(&node->meta->split))
+        return UINT64_MAX;
+    if (split->files.problem.len == 0 || split->upload.generation != 0)
+        archive_next_turn(node); /* A new archived would take a key that isn't in force. */
     if (now_ms >= split->retry_ms)
         do_chore(node);
     tell_netd(node);
     const bool is_active = supervisor_has_staged(&node->supervisor) ||
-                           split->removal.name != NULL || node->meta->unsaved;
+                           split_is_open(&node->meta->split) || split->removal.name != NULL ||
+                           node->meta->unsaved;
     return is_active ? split->look_ms : UINT64_MAX;
 }
 
@@ -147,6 +159,7 @@ static void try_switch(struct node *node, uint64_t now_ms)
     if (meta_switch(node->meta, &plan, &error) == ERR_OK) {
         log_info(&node->log, "split.switched", "buckets=%lu generation=%s", plan.children,
                  generation_name(plan.next_generation).text);
+        node->launch.was_ready = report_is_ready(node);
         life_reload(node, "the store has switched to more buckets");
     } else {
         log_error(&node->log, "meta.not_saved",
@@ -154,6 +167,33 @@ static void try_switch(struct node *node, uint64_t now_ms)
                   (int)error.len - 1, (const char *)error.ptr);
     }
     buf_release(&error);
+}
+
+/* A node that was ready at the switch of a split stays so while its processes start (report.c),
+ * because all nodes switch at once, and requests wait meanwhile. That ends as soon as it is ready
+ * in fact, or after SWITCH_MS_MAX. */
+static void end_switch_if_due(struct node *node, uint64_t now_ms)
+{
+    if (!node->launch.was_ready)
+        return;
+    node->launch.was_ready = false;
+    node->launch.was_ready = now_ms - node->started_ms < SWITCH_MS_MAX && !report_is_ready(node);
+}
+
+/* Looks at the live files while a restart may come, and otherwise drops their copies. */
+static void watch_files(struct node *node)
+{
+    struct live_files *files = &node->split.files;
+    const bool is_open = split_is_open(&node->meta->split);
+    const bool was_held = files->problem.len > 0;
+    if (is_open || node->meta->is_unborn)
+        live_files_look(files, node->config, node->launch.copies);
+    else if (node->children[0].link_up) /* netd has got the copies. */
+        live_files_forget(files, node->launch.copies);
+    if (is_open && files->problem.len > 0 && !was_held)
+        log_warn(&node->log, "split.held",
+                 "reason=\"%.*s\" effect=\"the switch waits until that file is usable\"",
+                 (int)files->problem.len, (const char *)files->problem.ptr);
 }
 
 /* --- Staged replicas --- */
@@ -379,7 +419,8 @@ static void tell_netd(struct node *node)
                               .parent_generation = has_switched ? meta->split.parent_generation : 0,
                               .has_leftovers = split_has_leftovers(&meta->split),
                               .awaits_archive = archive_next_is_awaited(node),
-                              .failure = buf_span(&split->failure)});
+                              .failure = buf_span(&split->failure),
+                              .awaits_file = buf_span(&split->files.problem)});
     if (!span_equal(buf_span(&now), buf_span(&split->told)))
         buf_append_span(link_outbox(node->children[0].link), buf_span(&now));
     buf_release(&split->told);

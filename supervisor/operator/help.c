@@ -25,8 +25,9 @@ static const char life[] =
     "A node stops on SIGTERM or SIGINT: it transfers leadership of its "
     "buckets to other nodes if there are any, completes the requests in "
     "flight, syncs, and exits with status 0. A second signal kills the "
-    "remaining processes immediately. SIGUSR2 restarts it in place as after a crash, "
-    "while its client ports stay open. SIGHUP is ignored. Its log goes to "
+    "remaining processes immediately. SIGUSR2 checks the settings and the installed programs, "
+    "and restarts it in place with them, as after a crash, while its client ports stay open. "
+    "SIGHUP is ignored. Its log goes to "
     "stderr, one event per line.";
 static const char statuses[] = "Exit status: 0 success, or a requested stop; 1 the start or the "
                                "command failed; 2 invalid command line.";

@@ -1,10 +1,11 @@
-/* metrics, restart, stop. */
+/* metrics, restart, reload, stop. */
 #include "supervisor/operator/operate.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "supervisor/node/control.h"
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/metrics_json.h"
 
@@ -14,6 +15,7 @@
 static bool parse_target(const struct options *options, struct msg_restart_req *ret_target);
 static bool wait_restarted(struct control_client *client, const struct msg_restart_req *restarted,
                            uint64_t old_boot, bool json);
+static bool wait_reloaded(struct control_client *client, uint64_t old_boot, bool json);
 
 int operate_metrics(const struct options *options)
 {
@@ -50,6 +52,24 @@ int operate_restart(const struct options *options)
     bool done = control_client_ask(client, &request, &answer) &&
                 wait_restarted(client, &request.u.restart_req, answer.u.restart_reply.old_boot,
                                options_get(options, "json") != NULL);
+    control_client_close(client);
+    config_release(&config);
+    return done ? EXIT_SUCCESS : EXIT_FAILURE;
+}
+
+int operate_reload(const struct options *options)
+{
+    struct config config;
+    struct control_client *client;
+    const struct msg request = {.tag = TAG_restart_req,
+                                .u.restart_req.kind = span_str("supervisor")};
+    struct msg answer;
+    if (!operate_open(options, &config, &client))
+        return EXIT_FAILURE;
+    control_client_set_timeout(client, 2 * CONTROL_TRIAL_MS_MAX);
+    const bool done = control_client_ask(client, &request, &answer) &&
+                      wait_reloaded(client, answer.u.restart_reply.old_boot,
+                                    options_get(options, "json") != NULL);
     control_client_close(client);
     config_release(&config);
     return done ? EXIT_SUCCESS : EXIT_FAILURE;
@@ -139,5 +159,29 @@ static bool wait_restarted(struct control_client *client, const struct msg_resta
     }
     fprintf(stderr, "sierradb: it isn't up after %d s; see `sierradb status` and the log\n",
             RESTART_MS_MAX / 1000);
+    return false;
+}
+
+/* The connection ends with the old supervisor. A node is "starting" until netd is up. */
+static bool wait_reloaded(struct control_client *client, uint64_t old_boot, bool json)
+{
+    for (unsigned waited_ms = 0; waited_ms < RESTART_MS_MAX; waited_ms += POLL_MS) {
+        struct msg answer;
+        struct span refusal;
+        struct rec_status_process supervisor;
+        const struct msg_status_reply *status = &answer.u.status_reply;
+        if (!control_client_try(client, &(struct msg){.tag = TAG_status_req}, &answer, &refusal)) {
+            (void)control_client_redial(client);
+        } else if (find_process(status, &(struct msg_restart_req){.kind = span_str("supervisor")},
+                                &supervisor) &&
+                   supervisor.boot != old_boot &&
+                   !span_equal(status->state, span_str("starting"))) {
+            printf(json ? "{\"version\":\"%.*s\"}\n" : "reloaded, version %.*s\n",
+                   (int)status->version.len, (const char *)status->version.ptr);
+            return true;
+        }
+        usleep(POLL_MS * 1000);
+    }
+    fprintf(stderr, "sierradb: the node isn't up after %d s; see its log\n", RESTART_MS_MAX / 1000);
     return false;
 }

@@ -8,6 +8,8 @@
 int operate_metrics(const struct options *options);
 /* words: restart bucket N, or restart netd. Waits until the process is ready again. */
 int operate_restart(const struct options *options);
+/* Waits until the node has refused its new settings and programs, or runs with them. */
+int operate_reload(const struct options *options);
 /* Waits until the node has ended. */
 int operate_stop(const struct options *options);
 

@@ -1,7 +1,7 @@
 """Tests that a node which reloads (execs its program again on SIGUSR2) keeps its listening sockets open.
 
 Clients that connect meanwhile must wait, and be served afterwards. To act between the old and the new run, most tests
-replace the program with a script, which waits until the test releases it.
+replace the program with a script, which passes the trial of the reload, and then waits until the test releases it.
 
 A node is a supervisor process, which owns the sockets, with netd for clients, a process for each bucket (0 here), and
 webd for the console. `wrapped_build` makes a private copy of the supervisor's program."""
@@ -33,7 +33,8 @@ class Reloading:
         self.held.touch()
         os.unlink(self.node.binary)
         with open(self.node.binary, "w", encoding="utf-8") as file:
-            file.write(f"#!/bin/sh\nREAL={build_dir()}/supervisor/sierradb\n: >{self.reached}\n"
+            file.write(f"#!/bin/sh\nREAL={build_dir()}/supervisor/sierradb\n"
+                       f'[ "$1" != --check-config ] || exec $REAL "$@"\n: >{self.reached}\n'
                        f"while [ -e {self.held} ]; do sleep 0.01; done\n{command}\n")
         os.chmod(self.node.binary, 0o755)
         self.node.process.send_signal(signal.SIGUSR2)
