@@ -168,7 +168,7 @@ def test_clients_find_all_as_it_was_and_go_on(start: Start, saved: Shop, tmp_pat
     """Reads, retried appends and groups behave as before. The result can be divided again."""
     node = divided(start, 16, saved.backup)
     with pytest.raises(StartError, match="bucket.count"):
-        Node(node.dir, node.port, SMALL_SEGMENTS)
+        Node(node.dir, node.port, SMALL_SEGMENTS | {"bucket.count": 4})
     node.start()
     assert set(node.children()) == {"netd", *range(16)}
     assert_goes_on(node, saved)

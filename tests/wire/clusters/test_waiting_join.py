@@ -3,6 +3,7 @@
 A node joins if its index lies beyond the entries of `network.peers`. A single node admits others only after `cluster
 add`, so until then its port refuses them."""
 
+import contextlib
 import json
 import signal
 import socket
@@ -143,3 +144,20 @@ def test_a_member_that_calls_is_asked_and_versions_mix(make, older):
     wait_members([first, third])
     with third.client() as client:
         assert client.ok("XLEN", "order-1") == 1
+
+
+@pytest.mark.slow
+def test_the_clients_of_a_node_that_is_admitted_at_once_get_no_error(make):
+    """Scripts wait for the first PONG, and then expect a member."""
+    first = make().start()
+    admit(first)
+    second = make(first).start(wait=False)
+
+    def connect():
+        with contextlib.suppress(ConnectionRefusedError):
+            return socket.create_connection(("127.0.0.1", second.port), DEADLINE_S)
+
+    with wait_for("the clients' port", connect, every=0.001) as client:
+        client.sendall(b"PING\r\n")
+        assert client.recv(100) == b"+PONG\r\n"
+        assert Path(second.dir, "meta.json").exists()
