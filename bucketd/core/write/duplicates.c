@@ -155,7 +155,10 @@ static enum err find_event(struct events *events, const struct msg_append_req *r
     struct reader *reader = &events->append.reader;
     const struct rec_new_event *event = &events->append.records[i];
     struct uuid other;
-    if ((req->flags & APPEND_DELETES) != 0 && (req->flags & APPEND_GIVEN_ID) != 0)
+    struct span asks = req->deletes;
+    struct rec_deletion_ask ask;
+    if ((req->flags & APPEND_DELETES) != 0 && rec_next_deletion_ask(&asks, &ask) == ERR_OK &&
+        (ask.flags & DELETION_BOUNDED) != 0)
         return find_erasure(events, req, ret_stored);
     const enum err err = reader_find(&events->scans, reader, &event->event_id,
                                      append_ids_after(req), req->count - i, ret_stored);
