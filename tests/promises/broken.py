@@ -27,6 +27,8 @@ class Fault(enum.Enum):
     FORBIDDEN_IS_READ = "a user has read an event without the permission"
     # Limits hold.
     STORED_TWICE = "the log has an event that no acknowledged append or schedule accounts for"
+    SECOND_STORE = "a node without the store's data serves another store in its place"
+    CHAIN_BROKEN = "an append of a chain is stored after an earlier one has failed"
     COMMAND_TWICE = "a request or a command that was stored isn't recognised"
     GUARD_IGNORED = "a request is committed although a guard doesn't hold"
     OVERTAKEN = "a command has taken effect before an earlier one of its connection"
@@ -46,6 +48,7 @@ class Fault(enum.Enum):
     NEVER_MERGED = "sealed segments don't get into sorted runs"
     NEVER_MOVED = "replicas don't reach their nodes"
     NOT_SPLIT = "a split doesn't end, or not as the operator was told"
+    ENDED_BY_SWITCH = "a node has exited at the switch of a split"
     REFUSED = "a valid request is refused, or gets no reply"
     CRASHED = "a process has crashed, or its files are corrupt"
 

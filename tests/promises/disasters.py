@@ -24,7 +24,7 @@ from pathlib import Path
 
 from support.archive import wait_archived
 
-from . import deleters, members, writers
+from . import deleters, members, starts, writers
 from .broken import Fault, expect
 from .history import World, observe_all
 from .model import PARTITIONS, Model, Trim
@@ -116,9 +116,12 @@ def copy_archive(archive: Path, to: Path) -> Path:
                 return to
 
 
-def restore(world: World, saved: Saved, more_buckets: bool, while_running: bool, kills: Sequence[int]) -> None:
+def restore(world: World, saved: Saved, more_buckets: bool, while_running: bool, kills: Sequence[int],
+            is_unused: bool, omits_count: bool) -> None:
     """Loses all disks, and restores. With `while_running`, or in a cluster, `archive restore` does that on running,
-    empty nodes. Each of `kills` is a start that is killed after so many changes to a disk."""
+    empty nodes. Each of `kills` is a start that is killed after so many changes to a disk. With `is_unused`, the
+    package has started a node on each new machine, if the old settings let that one be cleared. With `omits_count`,
+    the nodes have no bucket.count from now on."""
     store, lost = world.store, world.model
     store.ambush = None
     store.finish_split()
@@ -137,10 +140,17 @@ def restore(world: World, saved: Saved, more_buckets: bool, while_running: bool,
         options += ["--buckets", store.buckets]
     for config in store.config, *(node.config for node in store.nodes):
         config["bucket.count"] = store.buckets
+    for node in store.nodes if omits_count else []:
+        del node.config["bucket.count"]
     if saved.generation:
         sources = [sources[0].rename(store.archive) / saved.generation]
     if while_running or store.is_cluster:
+        for node in store.nodes if is_unused and (store.archive or store.is_cluster) else []:
+            starts.fill_directory(store, node, "unused")
+            store.site.happened["unused nodes before a restore"] += 1
         store.start(kills)
+        if saved.generation:
+            starts.watch(store, store.nodes, saved.model.stream(writers.marker_of(0)))
         members.restore_without_joiners(store, *([saved.generation] if saved.generation else sources), *options)
         if not saved.generation:
             store.wait_whole()  # until then, the other nodes serve an empty store

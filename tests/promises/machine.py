@@ -32,6 +32,7 @@ from . import (
     copies,
     deleters,
     disasters,
+    edits,
     losses,
     members,
     pipelines,
@@ -39,6 +40,7 @@ from . import (
     readers,
     rescues,
     splits,
+    starts,
     users,
     workers,
     writers,
@@ -81,7 +83,7 @@ appends = st.tuples(drafts, one_of(*writers.Append.FORMS, "XADD IDMP"), one_of(N
 selections = st.tuples(one_of("stream", "stream", "stream", "$ce", "$ce", "$all", "$partition", "$et", "$tag"), numbers,
                        numbers, one_of(None, None, None, "match", "type", "tag"))
 group_settings = settings_of(LEASE=one_of([100], [0]), MAXDELIVERIES=one_of([1], [2], [0]), BACKOFF=one_of([50, 200]))
-starts = one_of("0", "0", "0", "$", 0, 3)
+group_starts = one_of("0", "0", "0", "$", 0, 3)
 clock_errors = one_of(0, 0, 2 * HOUR_S, -2 * HOUR_S, 3 * DAY_S, -40 * DAY_S, 365 * DAY_S)
 # Each number is a start that is killed after so many writes and syncs.
 first_kills = st.lists(one_of(*range(12), *range(12, 100, 6)), max_size=2)
@@ -205,6 +207,11 @@ class Product(RuleBasedStateMachine):
         number, type, tags, *_ = draft
         writers.burst(self.world, [self.draft(number + i % spread, type, tags, size, None) for i in range(count)])
 
+    @rule(drawn=st.lists(st.tuples(drafts, one_of(None, None, None, 0, -1)), min_size=2, max_size=6))
+    @step
+    def chain(self, drawn):
+        writers.chain(self.world, [self.append_of(draft, "EAPPEND EVENT_ID", lag, False, None) for draft, lag in drawn])
+
     @rule(drawn=st.lists(appends, min_size=1, max_size=3), watched=st.lists(numbers, max_size=2),
           unless=st.none() | st.tuples(numbers, one_of(*TAGS), flags), when=whens)
     @step
@@ -262,14 +269,14 @@ class Product(RuleBasedStateMachine):
 
     # Groups.
 
-    @rule(selection=selections, name=one_of("a", "b"), start=starts, settings=group_settings, by_stream=flags)
+    @rule(selection=selections, name=one_of("a", "b"), start=group_starts, settings=group_settings, by_stream=flags)
     @step
     def create_group(self, selection, name, start, settings, by_stream):
         of = self.selection(*selection)
         order = {"ORDER": ["STREAM"]} if by_stream and not of.is_stream else {}
         workers.create(self.world, of, name, self.start(of, start), {**settings, **order})
 
-    @rule(group=numbers, what=one_of("configure", "configure", "rewind", "consumer", "destroy"), start=starts,
+    @rule(group=numbers, what=one_of("configure", "configure", "rewind", "consumer", "destroy"), start=group_starts,
           settings=group_settings, consumer=one_of(*CONSUMERS), creates=flags, when=whens)
     @step
     def manage_group(self, group, what, start, settings, consumer, creates, when):
@@ -435,6 +442,16 @@ class Product(RuleBasedStateMachine):
         else:
             rescues.rehearse(self.world, what, number)
 
+    @rule(what=one_of("machine", "machine", "first machine", "volumes", "founders' volumes"), node=numbers,
+          directory=one_of(*starts.DIRECTORIES), peers=one_of(*starts.PEERS), forbids=flags, names_peer=flags)
+    @step
+    def start_empty(self, what, node, directory, peers, forbids, names_peer):
+        if what.endswith("machine"):
+            node = pick(self.world.store.nodes, 0 if what == "first machine" else node)
+            starts.lose_machine(self.world, node, directory, peers, forbids, names_peer)
+        else:
+            starts.unmount(self.world, what != "volumes", directory.replace("foreign", "unused"), forbids)
+
     changes = st.tuples(one_of("join", "join", "remove", "remove", "retire", "keep", "abandon", "rebalance"), numbers)
 
     @rule(changes=st.lists(changes, min_size=1, max_size=3))
@@ -446,12 +463,15 @@ class Product(RuleBasedStateMachine):
             else:
                 getattr(members, what)(self.world)
 
-    @rule(what=one_of("split", "split", "split", "cancel"), factor=one_of(2, 2, 4), sequel=one_of(*splits.SEQUELS),
-          node=numbers)
+    @rule(what=one_of("split", "split", "split", "edit", "edit", "cancel"), factor=one_of(2, 2, 4), node=numbers,
+          sequel=one_of(*splits.SEQUELS), is_late=flags,
+          files=st.lists(one_of(*edits.EDITS), min_size=1, max_size=2, unique=True))
     @step
-    def split_buckets(self, what, factor, sequel, node):
+    def split_buckets(self, what, factor, sequel, node, files, is_late):
         if what == "cancel":
             splits.cancel(self.world)
+        elif what == "edit":
+            edits.split_beside_edits(self.world, factor, files, is_late)
         else:
             splits.split(self.world, factor, sequel, pick(self.world.store.nodes, node))
 
@@ -468,9 +488,10 @@ class Product(RuleBasedStateMachine):
         self.copy = None
 
     @rule(what=one_of("person", "gone", "save", "save", "restore", "restore", "merged"), kind=one_of(*disasters.KINDS),
-          tag=one_of(*TAGS), more_buckets=one_of(False, False, True), while_running=flags, kills=first_kills)
+          tag=one_of(*TAGS), more_buckets=one_of(False, False, True), while_running=flags, kills=first_kills,
+          is_unused=flags, omits_count=flags)
     @step
-    def operate(self, what, kind, tag, more_buckets, while_running, kills):
+    def operate(self, what, kind, tag, more_buckets, while_running, kills, is_unused, omits_count):
         if what == "person":
             deleters.erase_person(self.world, tag)
         elif what == "gone":
@@ -483,7 +504,7 @@ class Product(RuleBasedStateMachine):
             projections.catch_up(self.world, pick(self.projections, TAGS.index(tag)), is_whole=False)
             self.remove_copy()
             losses.forget(self.world)
-            disasters.restore(self.world, self.saved, more_buckets, while_running, kills)
+            disasters.restore(self.world, self.saved, more_buckets, while_running, kills, is_unused, omits_count)
             self.saved = None
 
     # The end.

@@ -14,10 +14,12 @@ import tempfile
 import time
 from collections import Counter
 from pathlib import Path
+from unittest import mock
 
 import hypothesis
 from hypothesis.configuration import set_hypothesis_home_dir
 from hypothesis.stateful import run_state_machine_as_test
+from support.certificate import Certificate
 from support.clocks import Clocks
 from support.disks import Disk
 from support.node import first_port
@@ -27,6 +29,7 @@ from support.timing import DEADLINE_S
 from . import commands, users
 from .broken import Broken
 from .machine import Product
+from .model import DAY_S
 from .store import MACHINES, Site
 
 # In a batch of ten or more, Hypothesis would begin with small examples.
@@ -41,7 +44,9 @@ class Run:
         machines = options.nodes if "change_members" in options.without else MACHINES
         disks = [Disk(folder / f"disk{index}") for index in range(machines)]
         clocks = [Clocks(folder / f"clocks{index}", disk.build) for index, disk in enumerate(disks)]
-        self.site = Site(folder, options.port, options.nodes, clocks, disks, options.patience, set(options.without))
+        self.site = Site(folder, options.port, options.nodes, clocks, disks, options.patience, set(options.without),
+                         *make_certificates(folder))
+        self.site.settings_file.write_text("log_level: info\n")
         users.write_file(self.site.users_file, has_password=options.nodes > 1)
         self.failures: Counter[str] = Counter()
         self.is_failing = False
@@ -83,6 +88,17 @@ class Run:
         failures = self.failures.total()
         run_state_machine_as_test(hypothesis.seed(seed)(functools.partial(self.machine)), settings=settings)
         result.expect(self.failures.total() == failures, "an example has failed")
+
+
+def make_certificates(folder: Path) -> list[Certificate]:
+    """Returns two certificates that are valid whatever the examples do to the clocks."""
+    clocks = folder / "past"
+    Clocks(clocks).set(wall_s=-100 * DAY_S)
+    with mock.patch.dict(os.environ, CLOCKS=str(clocks / "offsets"), LD_PRELOAD=str(clocks / "clocks.so")):
+        certificates = [Certificate(folder / name) for name in ("tls", "next-tls")]
+        for certificate in certificates:
+            certificate.renew(days=36500)
+    return certificates
 
 
 def parse() -> argparse.Namespace:

@@ -103,16 +103,35 @@ def replace(world: World, node: Node) -> None:
     """Replaces a stopped node whose disk is lost."""
     store = world.store
     store.may_cancel_splits = True
-    if node in store.leaving or [node] == store.founders:  # The settings of a single node would start a new store.
+    if node in store.leaving:
         store.drop_node(node)
         join(world)
         store.operate("cluster", "remove", index_of(node))
-        return
-    shutil.rmtree(node.dir)
+    elif is_original(store, node):
+        shutil.rmtree(node.dir)
+        node.start(wait=False)
+    else:
+        rejoin(store, node)
+
+
+def is_original(store: Store, node: Node) -> bool:
+    """Tells whether the node was bootstrapped with others and has never joined, so that its old settings suffice."""
+    entries = (entry for other in store.nodes if other is not node for entry in entries_of(other))
+    return (node in store.founders and len(store.founders) > 1
+            and not any(entry["index"] == index_of(node) and entry["directory"] for entry in entries))
+
+
+def rejoin(store: Store, node: Node) -> None:
+    """Takes the manual's step for any lost machine: it starts empty, with its old index and a running node as its only
+    peer, and may not bootstrap. A founder gets its old settings back afterwards, because a restore needs them."""
+    shutil.rmtree(node.dir, ignore_errors=True)
+    other = next(other for other in store.nodes if other is not node)
+    store.eventually(Fault.REFUSED, lambda: not is_missed(store, other, index_of(node)) and "it still counts as alive")
+    seed = {"network.peers": other.config["network.cluster_address"]}
     if node not in store.founders:  # Its seed may have been retired.
-        other = next(other for other in store.nodes if other is not node)
-        node.config["network.peers"] = json.loads(store.operate("cluster", "add", "--json", node=other))["peers"]
-    node.start(wait=False)
+        node.config |= seed
+    store.start_with(node, seed | {"cluster.bootstrap": False})
+    store.eventually(Fault.REFUSED, lambda: not entries_of(node) and node.log_tail(3))
 
 
 def restore_without_joiners(store: Store, *words: object) -> None:
@@ -178,6 +197,11 @@ def entries_of(node: Node) -> list[dict[str, Any]]:
     with contextlib.suppress(FileNotFoundError):
         return json.loads(Path(node.dir, "meta.json").read_text(encoding="utf-8")).get("nodes", [])
     return []
+
+
+def is_missed(store: Store, witness: Node, index: int) -> bool:
+    report = json.loads(store.attempt("cluster", "status", "--json", node=witness).stdout or "{}")
+    return any(each["node"] == index and not each["alive"] for each in report.get("nodes", []))
 
 
 def is_removed(witness: Node, index: int) -> bool:

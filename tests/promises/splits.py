@@ -15,7 +15,7 @@ from . import members
 from .broken import Fault
 from .history import World
 from .model import PARTITIONS
-from .store import Split
+from .store import Split, Store
 
 SEQUELS = ("nothing", "nothing", "nothing", "cancel", "lost disk", "wait")
 
@@ -23,13 +23,11 @@ SEQUELS = ("nothing", "nothing", "nothing", "cancel", "lost disk", "wait")
 def split(world: World, factor: int, sequel: str, node: Node) -> None:
     """Multiplies the buckets by `factor`, if the store allows that. `node` loses its disk in the sequel "lost disk".
 
-    A bucket needs a partition, and a cluster of two nodes refuses a split. The step first waits until the status shows
-    no problem, and before a lost disk also until each replica is in its place. A refused command is repeated, and fails
-    the test if that lasts too long."""
+    The step first waits until the status shows no problem, and before a lost disk also until each replica is in its
+    place. A refused command is repeated, and fails the test if that lasts too long."""
     store = world.store
     store.finish_split()
-    count = min(store.buckets * factor, PARTITIONS)
-    if count == store.buckets or len(store.nodes) == 2:
+    if (count := next_count(store, factor)) is None:
         return
     loses_disk = sequel == "lost disk" and store.is_cluster
     if loses_disk:
@@ -46,6 +44,12 @@ def split(world: World, factor: int, sequel: str, node: Node) -> None:
         store.site.happened["lost disks beside a split"] += 1
         members.replace(world, node)
         members.settle(store)
+
+
+def next_count(store: Store, factor: int) -> int | None:
+    """Returns None if no split is possible: a bucket needs a partition, and a cluster of two nodes refuses one."""
+    count = min(store.buckets * factor, PARTITIONS)
+    return None if count == store.buckets or len(store.nodes) == 2 else count
 
 
 def begin(world: World, count: int) -> str | None:

@@ -22,6 +22,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from support.certificate import Certificate
 from support.clocks import Clocks
 from support.disks import Disk
 from support.loopback import SECRET, Member, Ports, host_of, loopback_cluster
@@ -51,7 +52,8 @@ class Site:
     """What all examples of a run share.
 
     `founders` is the number of nodes that a store begins with. Each machine has one of `clocks` and of `disks`. A wait
-    that takes over `patience_s` has hung. `without` has the names of the steps that are left out."""
+    that takes over `patience_s` has hung. `without` has the names of the steps that are left out. The nodes have
+    `certificate`, and `next_certificate` is its renewal."""
 
     folder: Path
     port: int
@@ -60,6 +62,8 @@ class Site:
     disks: list[Disk]
     patience_s: float
     without: set[str]
+    certificate: Certificate
+    next_certificate: Certificate
     steps: int = 0
     sent: Counter[str] = field(default_factory=Counter)  # by command
     happened: Counter[str] = field(default_factory=Counter)  # what else a run has covered
@@ -67,6 +71,10 @@ class Site:
     @property
     def users_file(self) -> Path:
         return self.folder / "users"
+
+    @property
+    def settings_file(self) -> Path:
+        return self.folder / "settings.yaml"
 
 
 class Moment(NamedTuple):
@@ -99,7 +107,7 @@ class Store:
     def __init__(self, site: Site, config: dict[str, object], has_archive: bool) -> None:
         self.site, self.folder = site, site.folder / "example"
         self.archive = self.folder / "archive" if has_archive else None
-        self.config = {**SETTINGS, **config, "network.users_file": site.users_file,
+        self.config = {**SETTINGS, **config, "network.users_file": site.users_file, **site.certificate.config,
                        **({"archive.url": self.archive} if has_archive else {})}
         shutil.rmtree(self.folder, ignore_errors=True)
         self.folder.mkdir()
@@ -156,6 +164,7 @@ class Store:
 
     def install(self, node: Node, machine: int) -> None:
         self.machines[node] = machine
+        node.args = ["-c", str(self.site.settings_file)]
         node.build, node.prefix = self.site.clocks[machine].build, self.disk_of(node).prefix
 
     def disk_of(self, node: Node) -> Disk:
@@ -354,6 +363,13 @@ class Store:
             if node.process is None:
                 node.start(wait=False)
         self.ask("PING")
+
+    def start_with(self, node: Node, settings: dict[str, object]) -> None:
+        """Starts the node with further settings, which its next start doesn't have."""
+        self.note("start", node.listen, settings)
+        usual, node.config = node.config, node.config | settings
+        node.start(wait=False)
+        node.config = usual
 
     def start_and_kill(self, changes: int) -> None:
         """A start that needs fewer changes is killed when it is complete."""

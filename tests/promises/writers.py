@@ -75,9 +75,13 @@ def append(world: World, one: Append) -> None:
     stored(world, [one], None if isinstance(reply, Error) else [reply], sent)
 
 
+def marker_of(partition: int) -> str:
+    return ids.stream_in_partition("marker", partition, PARTITIONS)
+
+
 def mark(world: World, partition: int) -> Event:
     """Appends something to this partition, in a stream that is there for the purpose."""
-    draft = Draft(ids.stream_in_partition("marker", partition, PARTITIONS), next(world.marks), "Noted")
+    draft = Draft(marker_of(partition), next(world.marks), "Noted")
     append(world, Append(draft))
     return world.model.stream(draft.stream).events[-1]
 
@@ -89,6 +93,37 @@ def burst(world: World, drafts: Sequence[Draft]) -> None:
                                    is_write=True)
     expect(not any(isinstance(reply, Error) for reply in replies), Fault.REFUSED, replies)
     stored(world, appends, replies, sent)
+
+
+def chain(world: World, appends: Sequence[Append]) -> None:
+    """Sends EAPPENDs as a chain, in which none is stored after a failure in its partition. Those that are skipped for
+    another reason, such as a change of leader, are sent again as a new chain."""
+    store, sent = world.store, world.store.moment()
+    rest, acknowledged, refused = list(appends), {}, []
+
+    def send_rest() -> list[Append]:
+        id, streams = next(world.marks), [world.model.stream(one.draft.stream) for one in rest]
+        commands = [[*one.command(streams[number]), "CHAIN", id, number] for number, one in enumerate(rest)]
+        replies = store.pipeline(commands, is_write=True)
+        failed, skipped = set(), []
+        for one, stream, reply in zip(rest, streams, replies, strict=True):
+            code = reply.code if isinstance(reply, Error) else None
+            expect(code in (None, "SKIPPED") or code == "WRONGVER" and one.version is not None, Fault.REFUSED, reply)
+            expect(code or stream.partition not in failed, Fault.CHAIN_BROKEN, replies)
+            if code is None:
+                acknowledged[one] = reply
+            elif code == "WRONGVER" or stream.partition in failed:
+                failed.add(stream.partition)
+                refused.append(one)
+            else:
+                skipped.append(one)
+        rest[:] = skipped
+        return rest
+
+    store.eventually(Fault.REFUSED, send_rest)
+    store.site.happened["broken chains"] += bool(refused)
+    stored(world, list(acknowledged), list(acknowledged.values()), sent)
+    stored(world, refused, None, sent)
 
 
 def transact(world: World, appends: Sequence[Append], watched: Sequence[str] = (),
