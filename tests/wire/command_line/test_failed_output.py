@@ -33,7 +33,7 @@ COMMANDS = {
     "groups skip": "$ce-p g {parked[1]}",
     "groups rewind": "s-1 g start", "groups delete": "s-1 g", "transactions": "", "config show": "",
     "backup": "{folder}/backups", "restore": "{backup}", "archive list": "", "archive remove": "initial", "verify": "",
-    "dump": "{dir}/meta.json", "restart": "bucket 0", "cluster buckets": "4", "cluster add": "",
+    "dump": "{dir}/meta.json", "restart": "bucket 0", "reload": "", "cluster buckets": "4", "cluster add": "",
     "cluster autoreplace": "", "cluster rebalance": "", "cluster keep": "0", "cluster remove": "0",
     "archive restore": "{backup}", "stop": ""}
 
