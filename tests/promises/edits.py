@@ -15,7 +15,7 @@ from .broken import Fault, expect
 from .history import World
 from .store import Store
 
-EDITS = ("settings", "programs")
+EDITS = ("settings", "programs", "certificate", "users")
 # The command line goes on working, because the test needs it.
 BROKEN_SUPERVISOR = b'#!/bin/sh\ncase "$*" in *--client-address*) exit 1 ;; esac\nexec "$0.kept" "$@"\n'
 BROKEN_PROGRAM = b"#!/bin/sh\nexit 1\n"

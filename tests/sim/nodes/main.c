@@ -97,12 +97,12 @@ static struct command_line parse(int argc, char **argv)
         line.options.has_workers |= key == 'w';
         line.checks_determinism |= key == 'd';
     }
-    /* A planted bug turns on what it needs: empty starts, a split, or the workers. */
+    /* A planted bug turns on what it needs: empty starts, a split, and the workers. */
     const int plant = line.options.plant;
     const bool is_of_start = plant >= PLANT_ALWAYS_BOOTSTRAP;
     const bool is_of_split = plant >= PLANT_FENCE_TIMES_OUT && !is_of_start;
     line.options.with[FAULT_EMPTY_START] |= is_of_start;
-    line.options.with[FAULT_SPLIT] |= is_of_split;
+    line.options.with[FAULT_SPLIT] |= is_of_split || plant == PLANT_FOLLOWER_UNLISTED;
     line.options.has_workers |= plant == PLANT_GONE_EARLY ||
                                 (plant >= PLANT_SCHEDULE_EARLY && plant < PLANT_FENCE_TIMES_OUT);
     return line;

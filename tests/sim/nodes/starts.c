@@ -61,7 +61,7 @@ void starts_draw(struct world *world)
                       : founders == 3                  ? (uint32_t)PICK(&prng, 0, 1, 3)
                                                        : 0;
     world->node_count = (uint32_t)founders + starts->joiners;
-    starts->has_archive = prng_chance(&prng, 400000);
+    starts->has_archive = prng_chance(&prng, 500000);
 }
 
 void starts_run(struct world *world)
@@ -76,7 +76,7 @@ void starts_run(struct world *world)
     note_births(world);
     starts->forbids_bootstrap = prng_chance(&world->prng, 500000);
     starts->omits_count = prng_chance(&world->prng, 300000);
-    starts->is_archive_silent = prng_chance(&world->prng, 300000);
+    starts->is_archive_silent = prng_chance(&world->prng, 500000);
     starts->emptied = draw_emptied(world);
     trace_line(&world->trace, "fault: the nodes %#x are emptied; archive: %d, bootstrap: %d",
                starts->emptied, starts->has_archive, !starts->forbids_bootstrap);
