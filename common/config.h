@@ -161,10 +161,14 @@ static inline bool config_has_others(const struct config *config)
 }
 
 /* With an empty directory this node joins the cluster that network.peers name, and takes the
- * numbers of its birth from it. */
+ * numbers of its birth from it. So does a node 0 with one peer that may not bootstrap, if it has a
+ * cluster's numbers. */
 static inline bool config_joins(const struct config *config)
 {
-    return config->network.peers.count > 0 && config->node.index >= config->network.peers.count;
+    const unsigned peers = config->network.peers.count;
+    const bool is_of_cluster = config->node.count > 1 || config->replication.factor > 1;
+    return (peers > 0 && config->node.index >= peers) ||
+           (peers == 1 && !config->cluster.bootstrap && is_of_cluster);
 }
 
 /* This node is in the zone that should lead. */

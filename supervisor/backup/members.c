@@ -35,6 +35,7 @@
 #include "common/generation.h"
 #include "proto/roster_records.h"
 #include "supervisor/backup/tasks.h"
+#include "supervisor/node/first_start.h"
 #include "supervisor/operator/control_client.h"
 
 /* The time of rule 3 is bounded: a storage tells times only in seconds, and nobody should wait for
@@ -49,9 +50,8 @@
 #define POLL_MS          50U
 
 #define REJOIN                                                                                     \
-    "If the cluster still works, it needs no restore: stop this node, run `sierradb cluster add` " \
-    "on another one, and start this one as that says. If not, rescue what is left "                \
-    "(docs/operate/backup.md#disasters).\n"
+    "If the cluster still works, it needs no restore. " FIRST_START_REPLACE ". If it doesn't "     \
+    "work, rescue what is left (docs/operate/backup.md#disasters).\n"
 
 /* The state of one call of members_check. */
 struct check {

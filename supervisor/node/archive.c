@@ -13,6 +13,7 @@
  * is empty, and begins no store until it knows that the archive has none. */
 #include "common/clock.h"
 #include "proto/roster_records.h"
+#include "supervisor/node/first_start.h"
 #include "supervisor/node/internal.h"
 
 #define NS_PER_MS 1000000U
@@ -105,9 +106,8 @@ static void advise_empty_node(struct node *node, struct span members)
                    "this node is empty, but its archive names further members (%.*s). %s Only if "
                    "all have lost their data, see docs/operate/archive.md#restore-a-lost-cluster",
                    (int)min_u64(nodes.len, ADVICE_NODES_LEN_MAX), (char *)nodes.ptr,
-                   node->config->node.count > 1
-                       ? "It waits for a node with data."
-                       : "Run `sierradb cluster add` on one, and start this node as that says.");
+                   node->config->node.count > 1 ? "It waits for a node with data."
+                                                : FIRST_START_REPLACE ".");
         buf_append_zeros(&advice, 1);
     }
     if (nodes.len > 0 && !span_equal(buf_span(&advice), buf_span(&node->archive.advice)))

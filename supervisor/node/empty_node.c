@@ -27,11 +27,6 @@
 #define ASK_PEER_MS      1000U
 #define RESTORE_QUIET_MS 10000U
 
-/* This is the one remedy for any lost machine. */
-#define REPLACE                                                                                    \
-    "To replace a lost machine, start it with its old index, the cluster's secret, "               \
-    "`--bootstrap false` and `--peers` with the address of one running node"
-
 static bool ask_peer(struct node *node, enum presence *ret_presence);
 static void refuse(const struct config *config, enum presence peer, struct buf *error);
 static bool has_download(const struct node *node);
@@ -98,7 +93,8 @@ static void refuse(const struct config *config, enum presence peer, struct buf *
     config_print_peer(&config->network.peers.list[0], error);
     buf_printf(error,
                ", but with the index 0 and one entry in network.peers, this node would begin a "
-               "second store.\n" REPLACE ".\nFor a new node, run `sierradb cluster add` there, and "
+               "second store.\n" FIRST_START_REPLACE
+               ".\nFor a new node, run `sierradb cluster add` there, and "
                "start this node as that says\n");
 }
 
@@ -164,11 +160,12 @@ const char *empty_node_waits_for(const struct node *node)
         return (const char *)node->archive.advice.ptr;
     if (node->archive.prefix == ARCHIVE_PREFIX_USED)
         return "this node is empty, but its archive isn't. It waits for a node with data, or for "
-               "`sierradb archive restore`. A new store needs a new archive.url. " REPLACE;
+               "`sierradb archive restore`. A new store needs a new "
+               "archive.url. " FIRST_START_REPLACE;
     return node->config->cluster.bootstrap
                ? "this node is empty, and begins no new store until it can list its archive"
                : "this node is empty, and waits for a node with data. A new store needs one start "
-                 "without cluster.bootstrap: false. " REPLACE;
+                 "without cluster.bootstrap: false. " FIRST_START_REPLACE;
 }
 
 void empty_node_pack_note(const struct node *node, struct buf *notes)

@@ -4,7 +4,7 @@
  *    one also if they have gained an archive, a peer or another bucket.count, or forbid a
  *    bootstrap. No other store is cleared for those: even a node without events fills its archive,
  *    and would then wait for itself.
- * 2. Join if the index is beyond network.peers.
+ * 2. Join if the settings say so, mostly by an index beyond network.peers.
  * 3. Follow a peer that has the data of this cluster in another generation or bucket count.
  * 4. Refuse to be a single node beside a cluster that runs at the only peer. A node that may not
  *    bootstrap joins it instead, which is how node 0 is replaced. Silence proves nothing.
@@ -45,7 +45,7 @@ enum first_start first_start_decide(const struct config *config,
 
 bool first_start_asks_peer(const struct config *config)
 {
-    return config->network.peers.count == 1 && config->node.index == 0;
+    return config->network.peers.count == 1 && !config_joins(config);
 }
 
 bool first_start_is_provisional(const struct config *config)

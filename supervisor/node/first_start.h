@@ -10,6 +10,11 @@
 #include "proto/archive.h"
 #include "proto/messages.h"
 
+/* Messages name this one remedy for any lost machine. */
+#define FIRST_START_REPLACE                                                                        \
+    "To replace a lost machine, start it with its old index, the cluster's secret, "               \
+    "`--bootstrap false` and `--peers` with the address of one running node"
+
 /* What the data directory holds. Whatever is unknown counts as HOLDS_DATA. */
 enum holding {
     HOLDS_NOTHING,     /* There is no meta.json. */

@@ -62,6 +62,8 @@ static const struct row {
     {ONE_PEER FORBIDDEN, {.only_peer = PRESENCE_RUNS}, START_JOIN},
     {ONE_PEER FORBIDDEN, {.only_peer = PRESENCE_EMPTY_MEMBER}, START_JOIN},
     {ONE_PEER FORBIDDEN, {.only_peer = PRESENCE_STRANGER}, START_REFUSE},
+    {ONE_PEER FORBIDDEN SECRET " node.count=3", {.only_peer = PRESENCE_SILENT}, START_JOIN},
+    {ONE_PEER FORBIDDEN SECRET " replication.factor=3", {.only_peer = PRESENCE_SILENT}, START_JOIN},
     {ONE_PEER, {.holding = HOLDS_DATA, .only_peer = PRESENCE_RUNS}, START_AS_IS},
 
     /* A later member */

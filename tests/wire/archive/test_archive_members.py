@@ -349,15 +349,14 @@ def test_a_refused_node_rejoins_as_advised_and_drops_its_download(three, url):
     first.config["archive.url"] = older
     start_empty(first)
     said = refusal(first)
-    assert "run `sierradb cluster add`" in said and "The download is kept" in said
+    assert "`--bootstrap false` and `--peers`" in said and "The download is kept" in said
     first.kill()
-    assert "-i 3" in second.cli("cluster", "add", "-d", second.dir).stdout
-    first.config |= {"archive.url": url, "node.index": 3, "network.peers": second.config["network.cluster_address"]}
+    peer = second.config["network.cluster_address"]
+    first.config |= {"archive.url": url, "cluster.bootstrap": False, "network.peers": peer}
     first.start(wait=False)
     wait_for("it has joined", lambda: "cluster.joined" in first.log_text())
-    assert not Path(first.dir, ".incoming").exists()
-    second.cli("cluster", "remove", "0", "-d", second.dir)
     wait_voters(three)
+    assert not Path(first.dir, ".incoming").exists()
     assert length(first) == 1
 
 
