@@ -169,6 +169,8 @@ static void print_start(const struct msg_change_reply *reply)
     }
     printf("For the Debian package, put the options into /etc/sierradb/sierradb.yaml (as "
            "network.peers, cluster.name, cluster.secret_file and node.index), and restart it.\n");
+    printf("Set cluster.bootstrap to false on all nodes, this one included, so that none begins a "
+           "second store after losing its directory.\n");
     if (reply->node_count < 3)
         printf("With three nodes, any one of them may fail.\n");
 }

@@ -75,7 +75,7 @@ def test_a_cluster_grows_into_zones(start: Start, next_port: Callable[[], int]) 
     # A removed node needs no zone, and isn't waited for.
     first.cli("cluster", "remove", "4", "-d", first.dir)
     gone.stop()
-    restart(first, {"node.zone": "a", "cluster.leader_zone": "b"})
+    restart(first, {"node.zone": "a", "cluster.leader_zone": "b", "cluster.bootstrap": False})
     says("ZONE", "note: nodes 1, 2, 3 have no zone", "note: cluster.leader_zone has no effect", "nothing is wrong")
     assert [node.data_format() for node in (first, second, third, fourth)] == [10] * 4
     restart(second, {"node.zone": "b", "cluster.leader_zone": "b"})
