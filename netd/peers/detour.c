@@ -243,6 +243,9 @@ static void on_session_end(struct peer_node *node, uint64_t now_ms)
         detour->breaks = detour->is_proven ? detour->breaks > 0 : detour->breaks;
         return;
     }
+    /* A node ends sessions by itself until it has recorded the other one's data format. */
+    if (node->sends > node->peers->own.settings.format || node->format < node->peers->sends)
+        return;
     detour->breaks = is_young(node, now_ms) ? detour->breaks + 1 : 1;
     struct peer_node *third = detour->breaks >= BREAKS_TO_AVOID ? find_third(node) : NULL;
     if (third == NULL)

@@ -207,15 +207,13 @@ class Trial:
         eventually(self.patience_s, complaint)
 
     def await_healthy(self, unless: str | None = None) -> str | None:
-        """Waits until the cluster has no problem, or one that matches `unless`, which it returns. A link that has
-        broken a few times is reported for a while, and says nothing about files."""
+        """Waits until the cluster has no problem, or one that matches `unless`, which it returns."""
         found = []
 
         def complaint() -> object:
             problems = Cluster(self.nodes).report(VICTIM, check=False).get("problems", ["no reply"])
             found.extend(each for each in problems if unless and re.search(unless, each))
-            left = [each for each in problems if "keeps breaking" not in each]
-            return not found and left and f"not repaired: cluster status says {left}"
+            return not found and problems and f"not repaired: cluster status says {problems}"
 
         eventually(self.patience_s, complaint)
         return found[0] if found else None

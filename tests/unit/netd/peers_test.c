@@ -5,6 +5,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/data_format.h"
 #include "common/limits.h"
 #include "tests/sim/prng.h"
 #include "tests/unit/deadline.h"
@@ -399,6 +400,30 @@ START_TEST(an_unknown_name_holds_nobody_up)
 }
 END_TEST
 
+static bool has_lost_four_sessions(struct test_cluster *unused)
+{
+    (void)unused;
+    (void)peers_send(cluster.nodes[0].peers, 2, 0, RELAY_PEER, 0, span_str("newer data"));
+    return cluster.nodes[0].downs[2] >= 4 && cluster.nodes[0].alive[2];
+}
+
+/* A node that replaces a lost one ends each session until it has recorded the store's format. */
+START_TEST(waiting_for_a_data_format_is_no_fault_of_the_link)
+{
+    start_all();
+    for (unsigned i = 0; i < 2; i++) {
+        peers_set_format(cluster.nodes[i].peers, DATA_FORMAT);
+        peers_send_format(cluster.nodes[i].peers, DATA_FORMAT);
+    }
+    test_run_until(&cluster, has_lost_four_sessions);
+    peers_set_format(cluster.nodes[2].peers, DATA_FORMAT);
+    test_run_until(&cluster, test_all_alive);
+    ck_assert(test_text_has(&cluster.nodes[2].log_text, "must note first"));
+    for (unsigned i = 0; i < 3; i++)
+        ck_assert(!test_text_has(&cluster.nodes[i].log_text, "MTU"));
+}
+END_TEST
+
 START_TEST(a_port_in_use_is_an_error)
 {
     test_node_start(&cluster, 0, 10, "");
@@ -422,6 +447,7 @@ int main(void)
     tcase_add_test(tcase, ticks_wait_for_company);
     SLOW(tcase_add_test(tcase, a_stopped_node_costs_bounded_memory));
     tcase_add_test(tcase, an_unknown_name_holds_nobody_up);
+    tcase_add_test(tcase, waiting_for_a_data_format_is_no_fault_of_the_link);
     tcase_add_test(tcase, a_port_in_use_is_an_error);
     return run_case(tcase);
 }
