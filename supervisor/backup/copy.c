@@ -20,6 +20,7 @@
 #include "supervisor/backup/unsettled.h"
 #include "supervisor/files/sums.h"
 #include "supervisor/files/whole_end.h"
+#include "supervisor/node/swap.h"
 
 /* One bucket's copy. */
 struct bucket_copy {
@@ -37,6 +38,7 @@ struct bucket_copy {
 };
 
 static bool copy_log(struct bucket_copy *bucket);
+static bool is_overtaken(const struct copy *copy);
 static void find_strays(struct bucket_copy *bucket, uint64_t disk_id, uint64_t count);
 static bool copy_runs(struct bucket_copy *bucket);
 static bool copy_snapshot(struct bucket_copy *bucket, uint64_t segment);
@@ -94,7 +96,8 @@ bool copy_bucket(struct copy *copy, const struct point *point, struct copied *re
     };
     bucket.wal.bucket = point->bucket;
     const size_t sums_len = copy->to.sums.len;
-    bool copied = bucket.to != NULL && copy_log(&bucket);
+    bool copied =
+        bucket.to != NULL && !is_overtaken(copy) && copy_log(&bucket) && !is_overtaken(copy);
     struct copied *done = &bucket.done;
     done->lacks_parts = !unsettled_is_empty(&bucket.unsettled);
     unsettled_release(&bucket.unsettled);
@@ -170,6 +173,8 @@ static bool copy_log(struct bucket_copy *bucket)
         bucket->done.end_lost = true;
     for (uint64_t segment = 0; segment < listing.count; segment++) {
         const uint64_t copied_before = bucket->copy->copied_files;
+        if (is_overtaken(bucket->copy))
+            return false;
         if (!(segment + 1 < listing.count              ? copy_sealed(bucket, segment)
               : bucket->point->kind == POINT_COMMITTED ? copy_to_point(bucket, segment)
                                                        : salvage_newest(bucket, segment)))
@@ -181,6 +186,12 @@ static bool copy_log(struct bucket_copy *bucket)
             return false;
     }
     return !bucket->copy->takes_runs || bucket->done.corrupt == 0 || copy_runs(bucket);
+}
+
+/* After a split's switch the same paths name other logs, or nothing. That is no damage. */
+static bool is_overtaken(const struct copy *copy)
+{
+    return swap_read_count(copy->from) > copy->wal.bucket_count;
 }
 
 /* `disk_id` is that of segments/newest, which may be missing or of another copy. Unless the first

@@ -47,7 +47,7 @@ struct copied {
     bool end_lost;                   /* the log went on behind `end` */
     bool lacks_parts;                /* of an open prepare: see unsettled.h */
 };
-/* False: a message went to stderr. */
+/* False: a message went to stderr, or the store has switched to more buckets meanwhile. */
 bool copy_bucket(struct copy *copy, const struct point *point, struct copied *ret_copied);
 const char *copy_derived_file(unsigned i);
 /* These sums, of a backup, say that the segment is corrupt or missing there. */
