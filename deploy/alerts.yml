@@ -37,6 +37,12 @@ groups:
         annotations:
           summary: "new clients can't use {{ $labels.instance }}: {{ $labels.reason }}"
 
+      - alert: SplitStopsClients
+        expr: sum by (job) (sierradb_fault{reason="fenced"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "a split has stopped appends and reads on {{ $value }} nodes of {{ $labels.job }}"
+
       - alert: ProcessDown
         expr: sierradb_process_up{process!~"webd|archived"} == 0
         for: 5m
@@ -109,6 +115,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "bucket {{ $labels.bucket }} on {{ $labels.instance }} is behind with its merges"
+
+      # A split is stuck if its progress has stood still for an hour, or a node keeps buckets that aren't in service.
+      - alert: SplitStuck
+        expr: >-
+          max by (job) (
+            (sierradb_split_open == 1 and sierradb_split_open offset 1h == 1
+              and changes(sierradb_split_copied_percent[1h]) == 0)
+            or (min_over_time(sierradb_split_leftovers[1h]) == 1 and sierradb_split_leftovers offset 1h == 1))
+        labels: {severity: warning}
+        annotations:
+          summary: "a split of {{ $labels.job }} has made no progress for an hour: see `sierradb cluster status`"
 
       # Each node reports a group's events in the buckets that it leads.
       - alert: EventsParked

@@ -501,3 +501,40 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: d}
             exp_annotations: {summary: "erasures of d wait for the archive: see `sierradb deletions`"}
+
+  - name: a split's fence stops two nodes
+    interval: 15s
+    input_series:
+      - {series: 'sierradb_fault{job="j", instance="a", reason="fenced"}', values: '0 1'}
+      - {series: 'sierradb_fault{job="j", instance="b", reason="fenced"}', values: '0 1'}
+      - {series: 'sierradb_fault{job="j", instance="c", reason="users_stale"}', values: '1 1'}
+    alert_rule_test:
+      - {eval_time: 0s, alertname: SplitStopsClients}
+      - eval_time: 15s
+        alertname: SplitStopsClients
+        exp_alerts:
+          - exp_labels: {severity: critical, job: j}
+            exp_annotations: {summary: "a split has stopped appends and reads on 2 nodes of j"}
+
+  - name: a split stands still, another is slow, a third leaves files, and a fourth store has none
+    interval: 1m
+    input_series:
+      - {series: 'sierradb_split_open{job="still"}', values: '0x9 1x90'}
+      - {series: 'sierradb_split_copied_percent{job="still"}', values: '0x100'}
+      - {series: 'sierradb_split_open{job="slow"}', values: '1x100'}
+      - {series: 'sierradb_split_copied_percent{job="slow"}', values: '1x49 2x50'}
+      - {series: 'sierradb_split_leftovers{job="files"}', values: '0x9 1x90'}
+      - {series: 'sierradb_split_open{job="none"}', values: '0x100'}
+      - {series: 'sierradb_split_copied_percent{job="none"}', values: '0x100'}
+      - {series: 'sierradb_split_leftovers{job="none"}', values: '0x100'}
+    alert_rule_test:
+      - {eval_time: 65m, alertname: SplitStuck}
+      - eval_time: 75m
+        alertname: SplitStuck
+        exp_alerts:
+          - exp_labels: {severity: warning, job: still}
+            exp_annotations:
+              summary: "a split of still has made no progress for an hour: see `sierradb cluster status`"
+          - exp_labels: {severity: warning, job: files}
+            exp_annotations:
+              summary: "a split of files has made no progress for an hour: see `sierradb cluster status`"
