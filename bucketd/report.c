@@ -180,6 +180,7 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
         .age_delay_s = r.age_delay_s,
         .handicap = r.handicap,
         .voters = r.voters,
+        .step = r.step,
     };
     const struct msg_replica_state *last = &report->last;
     bool same = report->sent && now.role == last->role && now.term == last->term &&
@@ -191,7 +192,7 @@ void report_replica(struct report *report, const struct bucket *bucket, uint64_t
     same &= now.erased_idx == last->erased_idx && now.erasing_ms == last->erasing_ms &&
             now.divided_idx == last->divided_idx && now.stall == last->stall &&
             now.merge_lag == last->merge_lag && now.age_delay_s == last->age_delay_s;
-    same &= now.handicap == last->handicap && now.voters == last->voters;
+    same &= now.handicap == last->handicap && now.voters == last->voters && now.step == last->step;
     bool moved = now.commit_idx != last->commit_idx || now.last_idx != last->last_idx;
     if (same && (!moved || now_ns - report->sent_ns < ENDS_NS))
         return;

@@ -535,6 +535,8 @@ static void find_faults(struct netd *netd)
 {
     netd->faults.bits = 0;
     netd->world.io->find_faults(&netd->clients, &netd->faults);
+    if (netd->services.cluster != NULL)
+        cluster_find_faults(netd->services.cluster, &netd->faults);
 }
 
 /* No command asks for the formats that keys need. They wait until all nodes know them, and rules
@@ -573,8 +575,8 @@ uint64_t netd_end_turn(struct netd *netd)
     if (format != 0)
         msg_pack_format_needed(supervisor_outbox(netd),
                                &(struct msg_format_needed){.format = format});
-    const struct msg_cut_wanted wanted = {
-        .position = cluster_take_wanted_cut(netd->services.cluster)};
+    const struct msg_cut_wanted wanted = {.position =
+                                              cluster_take_wanted_cut(netd->services.cluster)};
     if (wanted.position != 0)
         msg_pack_cut_wanted(supervisor_outbox(netd), &wanted);
     for (struct msg_inquiry_req inquiry; status_take_question(&netd->services, &inquiry);)

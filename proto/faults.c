@@ -14,6 +14,7 @@ const struct fault_kind *fault_kind(enum fault fault)
         [FAULT_CERTIFICATE_INVALID] = {"certificate_invalid",
                                        "the TLS certificate has expired or isn't valid yet", true},
         [FAULT_NO_CONNECTIONS] = {"no_connections", "new connections are refused", true},
+        [FAULT_FENCED] = {"fenced", "a split has stopped appends and reads", true},
     };
     return &kinds[fault];
 }

@@ -12,8 +12,9 @@ enum fault {
     FAULT_CERTIFICATE_STALE,
     FAULT_CERTIFICATE_INVALID,
     FAULT_NO_CONNECTIONS,
+    FAULT_FENCED,
 };
-#define FAULT_KINDS   6u
+#define FAULT_KINDS   7u
 #define FAULT_WHY_LEN 300u
 
 struct fault_kind {

@@ -91,6 +91,7 @@ function reach(n) {
   if (n.self) return "here";
   if (n.alive) return n.rtt_us ? seconds(n.rtt_us / 1e6) : "–";
   if (n.refusal) return make("span.wrong", "refused");
+  if (!n.boot && n.listed) return make("span.wrong", `unreachable for at least ${seconds(n.since_ms / 1000)}`);
   return make("span.wrong", n.boot ? `unreachable for ${seconds(n.since_ms / 1000)}` : "never seen");
 }
 

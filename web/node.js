@@ -200,7 +200,7 @@ export function rates(name) {
 // --- in words ---
 
 // Faults of netd that keep new clients out (proto/faults.c).
-const SHUT = ["locked_out", "no_certificate", "certificate_invalid", "no_connections"];
+const SHUT = ["locked_out", "no_certificate", "certificate_invalid", "no_connections", "fenced"];
 
 const takesAppends = (bucket, own) => bucket.leader != null && !(bucket.leader === own && isStuck(bucket.bucket)) &&
   !bucket.replicas.some(replica => replica.node === bucket.leader && replica.disk_full);

@@ -21,18 +21,18 @@ struct cluster_config {
     const struct log *log;
     struct links *links;
     struct router *router;
-    const struct faults *faults; /* of this node; the caller keeps them up to date */
+    const struct faults *faults;       /* of this node; the caller keeps them up to date */
     const struct overloads *overloads; /* these, too */
-    struct formats *formats;     /* ready by the first cluster_tick */
+    struct formats *formats;           /* ready by the first cluster_tick */
     struct uuid cluster_id;
     uint64_t generation; /* common/generation.h */
-    uint64_t boot;   /* of this netd */
-    uint64_t age_ms; /* when this node started, ms since the epoch */
-    bool has_data;   /* a log had begun here before */
-    bool is_unborn;  /* the node is empty, and may not begin a store yet */
-    uint64_t format; /* of the data directory: common/data_format.h */
-    uint64_t directory; /* its number, if this node has joined; else 0 */
-    struct span nodes;  /* node_entry records of its list; empty: it has none */
+    uint64_t boot;       /* of this netd */
+    uint64_t age_ms;     /* when this node started, ms since the epoch */
+    bool has_data;       /* a log had begun here before */
+    bool is_unborn;      /* the node is empty, and may not begin a store yet */
+    uint64_t format;     /* of the data directory: common/data_format.h */
+    uint64_t directory;  /* its number, if this node has joined; else 0 */
+    struct span nodes;   /* node_entry records of its list; empty: it has none */
     void *ctx;
     /* Where messages for the supervisor are packed. */
     struct buf *(*supervisor_outbox)(void *ctx);
@@ -81,6 +81,8 @@ struct peers *cluster_peers(const struct cluster *cluster);
 void cluster_get_view(struct cluster *cluster, struct cluster_view *ret_view);
 /* The same for the supervisor. Valid until the next call. */
 void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_report);
+/* Adds FAULT_FENCED while a split is stuck. */
+void cluster_find_faults(const struct cluster *cluster, struct faults *faults);
 /* Cheap while a majority of the nodes is alive. */
 struct census cluster_census(struct cluster *cluster);
 void cluster_print_stats(struct cluster *cluster, struct buf *out);

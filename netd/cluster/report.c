@@ -159,6 +159,8 @@ void cluster_get_view(struct cluster *cluster, struct cluster_view *ret_view)
                 view_hear(ret_view, i, &info.buckets[k]);
         }
         ret_view->nodes[i].holds_unknown |= split_may_have_copies(cluster, i);
+        ret_view->nodes[i].has_split_copies =
+            cluster->split.words != NULL && cluster->split.words[i].said.has_copies;
     }
     for (uint32_t i = 0; i < cluster->bucket_count; i++) {
         struct rec_gossip_bucket bucket = describe(cluster, i);
@@ -332,6 +334,7 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
     zone_notes_pack(&view, cluster->config.config, buf_span(&cluster->zone_wait),
                     &cluster->report_notes);
     const struct span split = rounds_report(cluster, &cluster->report_notes);
+    rounds_note_generation(&view, &cluster->report_notes);
     if (cluster->split.staged == NULL)
         size_notes_pack(&view, cluster->config.config->partition.count, &cluster->report_notes);
     const bool balances = cluster->config.config->cluster.balance_leaders;

@@ -19,7 +19,10 @@
 #include "netd/cluster/internal.h"
 
 #define OFFER_EVERY_MS 1000U
+/* A round ends much sooner, also if bucket 0 has to elect a leader meanwhile. */
+#define STUCK_MS 10000U
 
+static uint64_t find_fence(const struct cluster *cluster);
 static void hear_plan(struct cluster *cluster, const struct msg_split_plan *plan);
 static bool is_of_this_store(const struct cluster *cluster, const struct msg_split_plan *plan);
 static void keep(struct kept_plan *kept, const struct msg_split_plan *plan);
@@ -145,7 +148,24 @@ void split_tick(struct cluster *cluster, uint64_t now_ms)
     if (split_revision(&split->newest.plan) > split_revision(&split->stored.plan) &&
         now_ms >= split->offer_ms)
         offer(cluster, &split->newest.plan);
+    const uint64_t fence = find_fence(cluster);
+    if (fence != split->fence)
+        split->fence_ms = now_ms;
+    split->fence = fence;
+    split->is_stuck = fence != 0 && now_ms - split->fence_ms >= STUCK_MS;
     split_update(cluster);
+}
+
+void cluster_find_faults(const struct cluster *cluster, struct faults *faults)
+{
+    if (!cluster->split.is_stuck)
+        return;
+    faults_add(faults, FAULT_FENCED,
+               span_str(cluster->split.fence == SPLIT_STEP_SWITCHED
+                            ? "the store has switched to more buckets, but this node hasn't, and "
+                              "serves no clients: its log says why"
+                            : "a split has stopped appends and reads, and can neither switch nor "
+                              "resume: see `sierradb cluster status`"));
 }
 
 /* Erasures count as waiting while this is true. A parent's replica gives its entries to a child
@@ -158,6 +178,19 @@ bool split_may_have_copies(const struct cluster *cluster, uint32_t node)
         return false;
     const struct rec_split_node *said = &split->words[node].said;
     return said->has_copies || said->revision < split_revision(&split->newest.plan);
+}
+
+/* The logs count too: after a restart nobody may know bucket 0's step, and a log stays fenced until
+ * its leader has stored the next one. A learner only passes through old fences. */
+static uint64_t find_fence(const struct cluster *cluster)
+{
+    uint64_t fence = split_is_fenced(cluster->split.step) ? cluster->split.step : 0;
+    for (uint32_t bucket = 0; bucket < cluster->bucket_count; bucket++) {
+        const struct local_bucket *local = &cluster->locals[bucket];
+        if (local->known && !local->voteless && split_is_fenced(local->last.step))
+            fence = max_u64(fence, local->last.step);
+    }
+    return fence;
 }
 
 static void hear_plan(struct cluster *cluster, const struct msg_split_plan *plan)

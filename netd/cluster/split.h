@@ -18,6 +18,7 @@
 #include "proto/split.h"
 
 struct cluster;
+struct cluster_view;
 
 /* A plan, and the bytes that its strings point into. Without bytes, `plan` is all zero. */
 struct kept_plan {
@@ -63,6 +64,9 @@ struct split {
     struct buf failure;
     uint64_t step;
     uint64_t step_ms; /* when that step was first heard */
+    /* The highest odd step that still stops this node, or 0, and when it began to. */
+    uint64_t fence, fence_ms;
+    bool is_stuck; /* that fence has outlasted any round */
     uint64_t failed_rounds;
     uint32_t late_node;     /* the node that was late in the last failed round */
     uint64_t sent_revision; /* the revision of the plan in the gossip, or 0 */
@@ -125,6 +129,8 @@ bool rounds_some_peer_lags(const struct cluster *cluster);
 /* Returns a report_split record, or nothing without a plan, and adds a note while one is open. The
  * result is valid until the next call. */
 struct span rounds_report(struct cluster *cluster, struct buf *notes);
+/* Adds a note while the archive has a generation that a split has left behind. */
+void rounds_note_generation(const struct cluster_view *view, struct buf *notes);
 void rounds_submit(struct split_call *call, enum split_change change,
                    const struct msg_split_plan *plan, uint64_t timeout_ms);
 

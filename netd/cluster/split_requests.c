@@ -7,8 +7,8 @@
  *    so they follow all checks. Until the nodes have raised theirs, each tick repeats the request.
  * 3. It has bucket 0 commit the plan, which names each child's nodes, and then answers.
  *
- * --cancel has bucket 0 commit the end of the open plan instead. A request for the count of the
- * open plan succeeds at once, so that the command can be repeated to watch the progress. */
+ * --cancel has bucket 0 commit the end of the open plan instead. A request for the count of a plan
+ * that is open or has succeeded is granted at once, so that the command can be repeated. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -28,17 +28,18 @@
 #define SPACE_TENTHS           15U
 #define SPACE_WITH_RUNS_TENTHS 24U
 
+static void cancel(struct cluster *cluster, struct msg_split_plan plan, struct buf *why);
 static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why);
 static bool check_members(struct cluster *cluster, uint32_t children, struct buf *why);
 static void check_nodes(const struct cluster_view *view, struct buf *why);
 static bool awaits_note(const struct cluster *cluster, const struct cluster_view *view);
 static void check_archives(const struct cluster *cluster, const struct cluster_view *view,
                            struct buf *why);
-static void check_replicas(struct cluster *cluster, const struct cluster_view *view,
-                           uint32_t children, struct buf *why);
+static void check_replicas(struct cluster *cluster, struct cluster_view *view, uint32_t children,
+                           struct buf *why);
 static void submit_plan(struct cluster *cluster, uint32_t children);
 static uint64_t next_number(const struct split *split);
-static struct placement *place(const struct cluster *cluster, uint32_t children);
+static struct placement *place(const struct cluster *cluster, uint32_t count, bool is_switched);
 static uint64_t estimate_child(struct cluster *cluster, uint32_t children);
 static uint64_t largest_log(struct cluster *cluster);
 static void on_committed(struct call *call, const struct msg *reply);
@@ -64,19 +65,30 @@ void split_retry_request(struct cluster *cluster)
 {
     struct split *split = &cluster->split;
     const struct msg_change_req *request = &split->request;
-    struct msg_split_plan plan = split->newest.plan;
+    const struct msg_split_plan plan = split->newest.plan;
     const bool is_open = split->newest.packed.len > 0 && plan.phase == SPLIT_OPEN;
+    const bool has_switched = split->newest.packed.len > 0 && plan.phase == SPLIT_SWITCHED;
+    const bool is_repeat = is_open || has_switched
+                               ? request->node == plan.children
+                               : request->node == cluster->bucket_count && split->has_switched;
     struct buf why = {0};
     if (request->req_id == 0 || split->command.is_running)
         return;
     if (request->change == NODE_CANCEL_BUCKETS && is_open) {
-        plan.reason = span_str(SPLIT_REASON_OPERATOR);
-        rounds_submit(&split->command, SPLIT_CANCEL, &plan, COMMIT_MS);
+        cancel(cluster, plan, &why);
+    } else if (request->change == NODE_CANCEL_BUCKETS && has_switched) {
+        buf_printf(&why,
+                   "no split is under way: the store has switched to %" PRIu64
+                   " buckets, which can't be undone",
+                   plan.children);
     } else if (request->change == NODE_CANCEL_BUCKETS) {
         buf_printf(&why, "no split is under way: the store has %u bucket%s", cluster->bucket_count,
                    cluster->bucket_count == 1 ? "" : "s");
-    } else if (is_open && plan.children == request->node) {
+    } else if (is_repeat) {
         answer(cluster, request->req_id, (struct span){0});
+    } else if (has_switched && plan.children > cluster->bucket_count) {
+        buf_printf(&why, "this node is about to switch to %" PRIu64 " buckets: try again",
+                   plan.children);
     } else if (is_open) {
         buf_printf(&why,
                    "a split into %" PRIu64 " buckets is under way: wait for it, or use --cancel",
@@ -87,6 +99,17 @@ void split_retry_request(struct cluster *cluster)
     if (why.len > 0)
         answer(cluster, request->req_id, buf_span(&why));
     buf_release(&why);
+}
+
+/* A fenced log takes no cancel, so the request waits for the end of the round. */
+static void cancel(struct cluster *cluster, struct msg_split_plan plan, struct buf *why)
+{
+    plan.reason = span_str(SPLIT_REASON_OPERATOR);
+    if (!split_is_fenced(cluster->split.step))
+        rounds_submit(&cluster->split.command, SPLIT_CANCEL, &plan, COMMIT_MS);
+    else if (cluster->split.is_stuck || waited_ms(cluster) >= RESEND_MS)
+        buf_printf(why, "the switch has begun and is stuck, so it can't be cancelled now: see "
+                        "`sierradb cluster status`");
 }
 
 /* If this returns false without a reason, it waits for a note, or for the nodes' new format. The
@@ -187,12 +210,16 @@ static void check_archives(const struct cluster *cluster, const struct cluster_v
 
 /* Checks that each node can build its replicas of the children. A removed node gets some where too
  * few others remain. The free space of other nodes is that of their last heartbeat. Each supervisor
- * checks its disk again when it gets the plan, and while it copies. */
-static void check_replicas(struct cluster *cluster, const struct cluster_view *view,
-                           uint32_t children, struct buf *why)
+ * checks its disk again when it gets the plan, and while it copies. A first membership list may
+ * give the parents further replicas, which need space too. */
+static void check_replicas(struct cluster *cluster, struct cluster_view *view, uint32_t children,
+                           struct buf *why)
 {
     const uint64_t child_bytes = estimate_child(cluster, children);
-    struct placement *wanted = place(cluster, children);
+    const uint64_t parent_bytes = estimate_child(cluster, cluster->bucket_count);
+    const uint32_t parents = cluster_is_listed(cluster) ? 0 : cluster->bucket_count;
+    struct placement *wanted = place(cluster, children, true);
+    struct placement *listed = place(cluster, cluster->bucket_count, false);
     struct buf lack = {0};
     for (uint32_t node = 0; node < view->node_count && why->len == 0; node++) {
         const struct rec_archive_note note = archive_note_of(view->nodes[node].note);
@@ -200,6 +227,10 @@ static void check_replicas(struct cluster *cluster, const struct cluster_view *v
         uint64_t needed_bytes = 0;
         for (uint32_t child = 0; child < children; child++)
             needed_bytes += placement_has(&wanted[child], node) ? child_bytes : 0;
+        for (uint32_t parent = 0; parent < parents; parent++) {
+            if (placement_has(&listed[parent], node) && view_replica(view, parent, node) == NULL)
+                needed_bytes += parent_bytes;
+        }
         if (needed_bytes > 0 && !view->nodes[node].alive)
             buf_printf(why,
                        "node %u is gone, and no other node can take its replicas: add one first "
@@ -209,6 +240,7 @@ static void check_replicas(struct cluster *cluster, const struct cluster_view *v
             buf_printf(why, "node %u: %.*s", node, (int)lack.len, (const char *)lack.ptr);
     }
     buf_release(&lack);
+    free(listed);
     free(wanted);
 }
 
@@ -221,7 +253,7 @@ static void submit_plan(struct cluster *cluster, uint32_t children)
     const uint64_t time_s = max_u64(netd_env_wall_s(env), generation_time_s(generation) + 1);
     uint32_t random;
     env->ops->random(env, &random, sizeof random);
-    struct placement *wanted = place(cluster, children);
+    struct placement *wanted = place(cluster, children, true);
     struct buf nodes = {0};
     for (uint32_t child = 0; child < children; child++) {
         ASSERT(wanted[child].count == wanted[0].count);
@@ -250,17 +282,17 @@ static uint64_t next_number(const struct split *split)
     return last + 1;
 }
 
-/* Returns the nodes of each child, in an array that the caller frees. The switch turns on even
- * placement, so the children are built where that will keep them. A cluster without a membership
- * list is about to begin one with the nodes of its bootstrap. */
-static struct placement *place(const struct cluster *cluster, uint32_t children)
+/* Returns the nodes of each of `count` buckets, in an array that the caller frees. The switch turns
+ * on even placement, so the children are built where that will keep them. A cluster without a
+ * membership list is about to begin one with the nodes of its bootstrap. */
+static struct placement *place(const struct cluster *cluster, uint32_t count, bool is_switched)
 {
     const struct config *config = cluster->config.config;
-    struct placement *wanted = calloc(children, sizeof *wanted);
+    struct placement *wanted = calloc(count, sizeof *wanted);
     ASSERT(wanted != NULL);
     if (cluster->peers == NULL && !cluster_is_listed(cluster)) {
-        for (uint32_t child = 0; child < children; child++)
-            wanted[child] = (struct placement){.count = 1, .nodes = {cluster->self}};
+        for (uint32_t bucket = 0; bucket < count; bucket++)
+            wanted[bucket] = (struct placement){.count = 1, .nodes = {cluster->self}};
         return wanted;
     }
     const bool is_listed = cluster_is_listed(cluster);
@@ -268,11 +300,11 @@ static struct placement *place(const struct cluster *cluster, uint32_t children)
     struct roster bootstrap = {0};
     if (!is_listed)
         roster_add_birth(&bootstrap, config, cluster->config.format);
-    struct roster even = is_listed ? cluster->roster : bootstrap;
-    even.is_even = true;
-    for (uint32_t node = 0; node < even.count; node++)
+    struct roster roster = is_listed ? cluster->roster : bootstrap;
+    roster.is_even |= is_switched;
+    for (uint32_t node = 0; node < roster.count; node++)
         ranks[node] = is_listed ? cluster->moves.ranks.list[node] : RANK_WANTED;
-    placement_of_roster(ranks, &even, config->replication.factor, children, wanted);
+    placement_of_roster(ranks, &roster, config->replication.factor, count, wanted);
     roster_release(&bootstrap);
     return wanted;
 }
@@ -301,13 +333,14 @@ static uint64_t largest_log(struct cluster *cluster)
     return bytes;
 }
 
-/* ERR_DOWN says that nothing was stored, so the next tick may repeat the request. */
+/* ERR_DOWN and ERR_BUSY say that nothing was stored, so the next tick may repeat the request. */
 static void on_committed(struct call *call, const struct msg *reply)
 {
     struct split_call *own = (struct split_call *)call;
     const bool has_failed = reply->tag == TAG_fail_reply;
     own->is_running = false;
-    if (has_failed && reply->u.fail_reply.error == ERR_DOWN && waited_ms(own->cluster) < RESEND_MS)
+    const uint64_t error = has_failed ? reply->u.fail_reply.error : ERR_OK;
+    if ((error == ERR_DOWN || error == ERR_BUSY) && waited_ms(own->cluster) < RESEND_MS)
         return;
     answer(own->cluster, own->cluster->split.request.req_id,
            has_failed ? reply->u.fail_reply.text : (struct span){0});

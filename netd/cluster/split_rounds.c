@@ -11,7 +11,9 @@
  * The bucket checks each change against its log, so a coordinator with old news does no harm. */
 #include <inttypes.h>
 
+#include "common/generation.h"
 #include "netd/cluster/internal.h"
+#include "proto/archive.h"
 
 #define ROUND_MS       1500U
 #define PAUSE_MS_MIN   1000U
@@ -143,6 +145,22 @@ struct span rounds_report(struct cluster *cluster, struct buf *notes)
     return buf_span(&split->report);
 }
 
+void rounds_note_generation(const struct cluster_view *view, struct buf *notes)
+{
+    struct buf text = {0};
+    for (uint32_t node = 0; node < view->node_count && text.len == 0; node++) {
+        const struct span checks = archive_note_of(view->nodes[node].note).checks;
+        const uint64_t left = archive_checks_of(checks).left_generation;
+        if (left != 0 && view->nodes[node].alive)
+            buf_printf(&text,
+                       "the archive keeps a generation that the store doesn't use, and erasures "
+                       "wait until you run `sierradb archive remove %s`",
+                       generation_name(left - 1).text);
+    }
+    view_pack_line(&text, notes);
+    buf_release(&text);
+}
+
 /* Returns the stage that the node has reported. It counts as still copying if it is unreachable, or
  * if its report is about another revision of the plan. */
 static enum split_stage stage_of(const struct cluster *cluster, uint32_t node)
@@ -201,7 +219,9 @@ static void explain_wait(const struct cluster *cluster, const struct split_tally
     const struct split *split = &cluster->split;
     const uint32_t node = tally->last_node;
     const struct buf *file = &split->words[node].awaits_file;
-    if (tally->stage < STAGE_READY && !is_alive(cluster, node))
+    if (split->is_stuck)
+        buf_printf(out, "the switch is stuck, and clients wait: see the cluster's problems");
+    else if (tally->stage < STAGE_READY && !is_alive(cluster, node))
         buf_printf(out, "waiting for node %u, which is unreachable", node);
     else if (file->len > 0)
         buf_printf(out, "waiting for a file on node %u: %.*s", node, (int)file->len,

@@ -7,6 +7,7 @@
 
 #include "common/assert.h"
 #include "netd/cluster/outlook.h"
+#include "proto/split.h"
 
 /* So many problems are told one by one. */
 #define PROBLEMS_MAX 50u
@@ -23,6 +24,7 @@ static void finish_bucket(struct cluster_view *view, struct view_bucket *bucket)
 static void find_leader(struct cluster_view *view, struct view_bucket *bucket);
 static void find_moves(struct cluster_view *view, const struct view_bucket *bucket);
 static void find_node_problems(struct cluster_view *view);
+static void find_fence(struct cluster_view *view);
 static void find_link_problems(struct cluster_view *view);
 static void find_stalls(struct cluster_view *view, const struct rec_report_node *node,
                         const char *name);
@@ -67,6 +69,7 @@ void view_init_listed(struct cluster_view *view, const struct roster *roster, ui
     begin(view, roster->count, bucket_count, (uint32_t)min_u64(roster->count, HOLDERS_MAX));
     view->roster = roster;
     for (uint32_t i = 0; i < roster->count; i++) {
+        view->nodes[i].listed = roster->entries[i].listed;
         view->nodes[i].removed = roster->entries[i].removed;
         view->nodes[i].zone = span_str(roster->entries[i].zone);
         view->nodes[i].preferred = roster->entries[i].preferred;
@@ -156,6 +159,7 @@ void view_finish(struct cluster_view *view)
         finish_bucket(view, &view->buckets[i]);
     for (uint32_t i = 0; i < view->node_count; i++)
         view->nodes_shown += view_shows(view, i);
+    find_fence(view);
     find_node_problems(view);
     find_link_problems(view);
     find_differences(view, REASON_USERS_DIFFER);
@@ -287,11 +291,16 @@ static void find_leader(struct cluster_view *view, struct view_bucket *bucket)
 void view_print_reasons(const struct cluster_view *view, struct buf *out)
 {
     static const char *const names[VIEW_REASONS] = {
-        [REASON_NODE_AWAY] = "node_away",           [REASON_NO_LEADER] = "no_leader",
-        [REASON_REPLICA_BEHIND] = "replica_behind", [REASON_PROCESS_DOWN] = "process_down",
-        [REASON_LOG_DAMAGED] = "log_damaged",       [REASON_DISK_FULL] = "disk_full",
-        [REASON_USERS_DIFFER] = "users_differ",     [REASON_RULES_DIFFER] = "rules_differ",
-        [REASON_NODE_FAULT] = "node_fault",         [REASON_LINK_DOWN] = "link_down",
+        [REASON_NODE_AWAY] = "node_away",
+        [REASON_NO_LEADER] = "no_leader",
+        [REASON_REPLICA_BEHIND] = "replica_behind",
+        [REASON_PROCESS_DOWN] = "process_down",
+        [REASON_LOG_DAMAGED] = "log_damaged",
+        [REASON_DISK_FULL] = "disk_full",
+        [REASON_USERS_DIFFER] = "users_differ",
+        [REASON_RULES_DIFFER] = "rules_differ",
+        [REASON_NODE_FAULT] = "node_fault",
+        [REASON_LINK_DOWN] = "link_down",
         [REASON_STALLED] = "stalled",
     };
     for (unsigned i = 0; i < VIEW_REASONS; i++)
@@ -322,13 +331,13 @@ static void find_node_problems(struct cluster_view *view)
         if (node->refusal.len > 0 && (!node->alive || view->roster != NULL))
             add_problem(view, VIEW_DEGRADED, REASON_NODE_AWAY, "%.*s", (int)node->refusal.len,
                         (const char *)node->refusal.ptr);
-        else if (!node->alive && node->boot == 0)
-            add_problem(view, VIEW_DEGRADED, REASON_NODE_AWAY, "node %u%s was never seen", i,
-                        name);
+        else if (!node->alive && node->boot == 0 && node->listed == 0)
+            add_problem(view, VIEW_DEGRADED, REASON_NODE_AWAY, "node %u%s was never seen", i, name);
         else if (!node->alive)
             add_problem(view, VIEW_DEGRADED, REASON_NODE_AWAY,
-                        "node %u%s is unreachable for %lu.%lu s", i,
-                        name, node->since_ms / 1000, node->since_ms % 1000 / 100);
+                        "node %u%s is unreachable for %s%lu.%lu s", i, name,
+                        node->boot == 0 ? "at least " : "", node->since_ms / 1000,
+                        node->since_ms % 1000 / 100);
         else if (node->health == NODE_STOPPING)
             add_problem(view, VIEW_DEGRADED, REASON_NODE_AWAY, "node %u%s is stopping", i, name);
         if (full[i] > 0)
@@ -338,6 +347,29 @@ static void find_node_problems(struct cluster_view *view)
         find_stalls(view, node, name);
         find_faults(view, node, name);
     }
+}
+
+/* A fence usually stops all nodes, so one line tells of them. Only a fenced leader stops a bucket.
+ */
+static void find_fence(struct cluster_view *view)
+{
+    uint32_t count = 0, first = 0, leads = 0;
+    for (uint32_t i = 0; i < view->node_count; i++) {
+        if (!view->nodes[i].alive || !fault_is_in(FAULT_FENCED, view->nodes[i].faults))
+            continue;
+        first = count++ == 0 ? i : first;
+        leads += (uint32_t)view->nodes[i].leads;
+    }
+    if (count == 0)
+        return;
+    char more[32] = "";
+    if (count > 1)
+        snprintf(more, sizeof more, " and %u more", count - 1);
+    add_problem(view, leads > 0 ? VIEW_UNAVAILABLE : VIEW_DEGRADED, REASON_NODE_FAULT,
+                "a split has stopped appends and reads on node %u%s, and is stuck: %s", first, more,
+                view->buckets[SPLIT_BUCKET].leader == VIEW_NONE
+                    ? "all buckets wait until bucket 0 has a leader again"
+                    : "check the other problems, the disks, and `sierradb status` there");
 }
 
 static void find_link_problems(struct cluster_view *view)
@@ -371,7 +403,7 @@ static void find_faults(struct cluster_view *view, const struct rec_report_node 
                         const char *name)
 {
     for (enum fault fault = 0; node->alive && fault < FAULT_KINDS; fault++) {
-        if (!fault_is_in(fault, node->faults))
+        if (!fault_is_in(fault, node->faults) || fault == FAULT_FENCED)
             continue;
         add_problem(view, VIEW_DEGRADED, REASON_NODE_FAULT, "node %lu%s: %s: %s", node->node, name,
                     fault_kind(fault)->text,

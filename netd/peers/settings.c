@@ -73,7 +73,10 @@ bool peer_settings_own_wrong(const struct peer_settings *own, const struct peer_
 {
     if (own->knows < theirs->format || theirs->knows < own->format)
         return own->knows < theirs->format;
-    return theirs->has_data && !own->has_data && !peer_settings_agree(own, theirs);
+    struct peer_settings split = *own;
+    split.bucket_count = theirs->bucket_count;
+    const bool will_follow = was_split(theirs, own) && fit(&split, theirs);
+    return theirs->has_data && !own->has_data && !peer_settings_agree(own, theirs) && !will_follow;
 }
 
 /* Whether `late` is about to switch as `split` has, by the rule of netd/cluster/split.c. */

@@ -203,13 +203,17 @@ void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer
 {
     struct buf points = {0};
     struct buf members = {0};
+    uint64_t ended_plan = 0;
     const bool may_ship =
         meta_has_generation(node->meta) || node_now_ms() - node->started_ms >= GENERATION_MS_MAX;
     for (unsigned i = 1; i < node->supervisor.count && may_ship; i++) {
         const struct node_child *child = &node->children[i];
         archive_pack_point(node, i, req_id, &points);
-        if (child->stats.bucket.leads && bucket_of_child(node, child) == 0)
-            pack_members(node, &members);
+        if (!child->stats.bucket.leads || bucket_of_child(node, child) != 0)
+            continue;
+        pack_members(node, &members);
+        if (split_has_plan(&node->meta->split) && !split_is_open(&node->meta->split))
+            ended_plan = node->meta->split.plan.next_generation;
     }
     const struct msg_archive_reply reply = {.is_waiting = node->meta->is_unborn,
                                             .generation = node->meta->generation,
@@ -221,7 +225,8 @@ void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer
                                             .peer = node->archive_health.peer,
                                             .peer_checks =
                                                 buf_span(&node->archive_health.peer_checks),
-                                            .members = buf_span(&members)};
+                                            .members = buf_span(&members),
+                                            .ended_plan = ended_plan};
     msg_pack_archive_reply(answer, &reply);
     buf_release(&points);
     buf_release(&members);

@@ -67,7 +67,8 @@ static json_t *readers_json(json_t *netd_stats)
     json_t *readers = json_array();
     json_t *checkpoint;
     const char *stat;
-    json_object_foreach (netd_stats, stat, checkpoint) {
+    json_object_foreach(netd_stats, stat, checkpoint)
+    {
         if (strncmp(stat, CHECKPOINT_STAT, strlen(CHECKPOINT_STAT)) != 0)
             continue;
         const char *name = stat + strlen(CHECKPOINT_STAT);
@@ -235,6 +236,8 @@ static json_t *nodes_json(struct span list)
         if (n.alive && note.disk_size_bytes != 0)
             json_object_set_new(node, "disk_free_bytes",
                                 json_integer((json_int_t)note.disk_free_bytes));
+        if (n.listed != 0)
+            json_object_set_new(node, "listed", json_true());
         if (n.removed != 0)
             json_object_set_new(node, "removed", json_true());
         json_array_append_new(nodes, node);

@@ -18,16 +18,18 @@
 #include "common/cli/table.h"
 #include "common/cli/terminal.h"
 #include "common/cli/text.h"
+#include "common/clock.h"
 #include "common/config_keys.h"
 #include "common/generation.h"
 #include "proto/split.h"
 #include "supervisor/node/control.h"
+#include "supervisor/node/meta.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/operate.h"
 
 #define POLL_US 200000U
-/* A node that reloads or is restarted replies again within this many polls. */
-#define SILENT_POLLS_MAX 150U
+/* A node that reloads or is restarted replies again within this time. */
+#define SILENT_MS_MAX 30000U
 /* All reachable nodes store a cancel within this many polls. */
 #define CANCEL_POLLS_MAX 150U
 /* Output that isn't a terminal gets at most one line of progress in this many polls. */
@@ -51,6 +53,8 @@ struct watch {
 
 static bool parse(const struct options *options, uint64_t *ret_count);
 static bool begin(struct watch *watch, uint64_t count);
+static void warn_of_list(const struct watch *watch, const json_t *status);
+static bool read_is_listed(const char *dir);
 static bool ask_change(struct watch *watch, enum node_change change, uint64_t count);
 static bool cancel(struct watch *watch, const struct options *options,
                    buckets_remove_fn *remove_generation);
@@ -99,30 +103,73 @@ static bool parse(const struct options *options, uint64_t *ret_count)
 
 static bool begin(struct watch *watch, uint64_t count)
 {
-    struct msg answer;
-    if (!control_client_ask(watch->client, &(struct msg){.tag = TAG_cluster_req}, &answer))
+    json_t *status = poll_status(watch);
+    if (status == NULL)
         return false;
-    json_t *status = cluster_json(&answer.u.cluster_reply);
     const json_t *plan = json_object_get(status, "split");
     watch->from = (json_int_t)json_array_size(json_object_get(status, "buckets"));
     watch->to = (json_int_t)count;
     watch->number_before = number_of(plan, "number");
     if (strcmp(text_of(plan, "phase"), "open") == 0) /* the request succeeds only for that plan */
         watch->number_before--;
+    warn_of_list(watch, status);
     json_decref(status);
     return ask_change(watch, NODE_BUCKETS, count);
 }
 
-/* The answer comes when the change is committed, which may take longer than other requests. */
+/* A split needs a membership list, and the first one has lasting effects of its own. */
+static void warn_of_list(const struct watch *watch, const json_t *status)
+{
+    const json_int_t replicas = number_of(status, "replication_factor");
+    struct buf text = {0};
+    if (number_of(status, "node_count") < LISTED_COPIES_MIN || watch->to <= watch->from ||
+        read_is_listed(watch->config.dir))
+        return;
+    buf_printf(&text, "sierradb: warning: a split is this cluster's first membership change, which "
+                      "--cancel doesn't undo. From its start, ");
+    if (replicas < LISTED_COPIES_MIN)
+        buf_printf(&text, "every bucket gets %u replicas instead of %lld, with their disk space; ",
+                   LISTED_COPIES_MIN, replicas);
+    buf_printf(&text, "leaders and replicas may move, and lost nodes are replaced after "
+                      "cluster.replace_after_ms.");
+    print_text(watch, &text, stderr);
+}
+
+static bool read_is_listed(const char *dir)
+{
+    struct meta *meta;
+    struct buf ignored = {0};
+    const bool is_read = meta_read(dir, &meta, &ignored) == ERR_OK;
+    const bool is_listed = is_read && meta->roster.count > 0;
+    if (is_read)
+        meta_close(meta);
+    buf_release(&ignored);
+    return is_listed;
+}
+
+/* The answer comes when the change is committed, which may take longer than other requests. A
+ * switch may close the connection first, so a request without any reply is sent once more. */
 static bool ask_change(struct watch *watch, enum node_change change, uint64_t count)
 {
     const struct msg request = {.tag = TAG_change_req,
                                 .u.change_req = {.change = change, .node = count}};
-    struct msg answer;
-    control_client_set_timeout(watch->client, CONTROL_SPLIT_MS_MAX + CONTROL_ANSWER_MS_MAX);
-    const bool is_done = control_client_ask(watch->client, &request, &answer);
-    control_client_set_timeout(watch->client, CONTROL_ANSWER_MS_MAX);
-    return is_done;
+    for (unsigned attempt = 1;; attempt++) {
+        struct msg answer = request;
+        struct span refusal;
+        json_t *status = poll_status(watch);
+        if (status == NULL)
+            return false;
+        json_decref(status);
+        control_client_set_timeout(watch->client, CONTROL_SPLIT_MS_MAX + CONTROL_ANSWER_MS_MAX);
+        const bool is_done = control_client_try(watch->client, &request, &answer, &refusal);
+        control_client_set_timeout(watch->client, CONTROL_ANSWER_MS_MAX);
+        if (is_done)
+            return true;
+        if (answer.tag == TAG_refusal || attempt == 2) {
+            fprintf(stderr, "sierradb: %.*s\n", (int)refusal.len, (const char *)refusal.ptr);
+            return false;
+        }
+    }
 }
 
 /* The cancel has succeeded even if the removal fails, and the operator is then told what to run. */
@@ -139,10 +186,11 @@ static bool cancel(struct watch *watch, const struct options *options,
     const json_t *plan = json_object_get(status, "split");
     uint64_t generation;
     if (status == NULL)
-        fprintf(stderr, "sierradb: the node doesn't answer. If the store has an archive, remove "
-                        "the unfinished split that `sierradb archive list` shows\n");
+        fprintf(stderr, "If the store has an archive, remove the unfinished split that `sierradb "
+                        "archive list` shows.\n");
     if (generation_parse(text_of(plan, "next_generation"), &generation) &&
-        !(await_uploads_end(watch, plan) && remove_generation(options, generation)))
+        !(await_uploads_end(watch, plan) && watch->config.archive.url[0] != '\0' &&
+          remove_generation(options, generation)))
         print_removal(watch, plan, OUTCOME_CANCELLED, watch->is_json ? stderr : stdout);
     json_decref(status);
     return true;
@@ -153,8 +201,11 @@ static bool cancel(struct watch *watch, const struct options *options,
 static bool await_uploads_end(struct watch *watch, const json_t *cancelled)
 {
     bool have_ended = false;
-    while (!have_ended && watch->polls < CANCEL_POLLS_MAX) {
+    for (unsigned poll = 0; !have_ended && poll < CANCEL_POLLS_MAX; poll++) {
+        usleep(POLL_US);
         json_t *status = poll_status(watch);
+        if (status == NULL)
+            break;
         const json_t *plan = json_object_get(status, "split");
         have_ended = json_is_false(json_object_get(plan, "spreading")) &&
                      (number_of(plan, "number") > number_of(cancelled, "number") ||
@@ -170,11 +221,12 @@ static bool await_uploads_end(struct watch *watch, const json_t *cancelled)
 static bool follow(struct watch *watch)
 {
     enum outcome outcome = OUTCOME_OPEN;
-    while (outcome == OUTCOME_OPEN) {
+    for (; outcome == OUTCOME_OPEN; watch->polls++) {
+        usleep(POLL_US);
         json_t *status = poll_status(watch);
         if (status == NULL) {
-            fprintf(stderr, "sierradb: the node doesn't answer. The work continues when it runs: "
-                            "see `sierradb cluster status`, or repeat this command\n");
+            fprintf(stderr, "The work continues when the node runs: see `sierradb cluster status`, "
+                            "or repeat this command.\n");
             return false;
         }
         outcome = show(watch, status);
@@ -184,19 +236,19 @@ static bool follow(struct watch *watch)
     return outcome == OUTCOME_SERVING;
 }
 
-/* NULL: the node has been silent for too long. */
+/* NULL: the node has been silent for too long, and stderr has said so. */
 static json_t *poll_status(struct watch *watch)
 {
-    for (unsigned silent = 0; silent < SILENT_POLLS_MAX; silent++) {
+    for (const uint64_t until_ms = clock_monotonic_ms() + SILENT_MS_MAX;
+         clock_monotonic_ms() < until_ms; usleep(POLL_US)) {
         struct span refusal;
         struct msg answer;
-        if (watch->polls++ > 0)
-            usleep(POLL_US);
         if (control_client_try(watch->client, &(struct msg){.tag = TAG_cluster_req}, &answer,
                                &refusal))
             return cluster_json(&answer.u.cluster_reply);
         (void)control_client_redial(watch->client);
     }
+    fprintf(stderr, "sierradb: the node doesn't answer: see `sierradb status`\n");
     return NULL;
 }
 
@@ -312,8 +364,10 @@ static void print_end(struct watch *watch, enum outcome outcome, const json_t *p
                    watch->to);
         print_text(watch, &text, stdout);
     }
-    /* If an operator has cancelled the plan, that `--cancel` removes the generation itself. */
-    if (!watch->is_json && strcmp(text_of(plan, "reason"), SPLIT_REASON_OPERATOR) != 0)
+    /* If an operator has cancelled the plan, that `--cancel` removes the generation itself. A
+     * repeat after the switch can't know whether the old one is still there. */
+    if (!watch->is_json && watch->from != watch->to &&
+        strcmp(text_of(plan, "reason"), SPLIT_REASON_OPERATOR) != 0)
         print_removal(watch, plan, outcome, stdout);
 }
 
@@ -329,8 +383,9 @@ static void print_removal(const struct watch *watch, const json_t *plan, enum ou
         return;
     buf_printf(
         &text,
-        "The archive keeps %s, and erasures wait until you run `sierradb archive remove %s`.",
-        is_cancelled ? "what was uploaded of the new buckets" : "the old buckets", generation);
+        "The archive keeps %s, and erasures wait until you run `sierradb archive remove %s`%s.",
+        is_cancelled ? "what was uploaded of the new buckets" : "the old buckets", generation,
+        watch->config.archive.url[0] == '\0' ? " with the node's configuration (--config)" : "");
     print_text(watch, &text, to);
 }
 

@@ -239,12 +239,21 @@ static bool wait_until_empty(struct control_client *client, uint64_t node, bool 
         }
         if (now.unheard != 0 && now.unheard != told.unheard)
             print_unheard(&now);
+        if (now.awaits_split && !told.awaits_split)
+            fprintf(json ? stderr : stdout,
+                    "node %lu: waiting until a split has ended, and the node has deleted its part: "
+                    "see `sierradb cluster status`\n",
+                    node);
+        if (now.empty && !now.alive)
+            fprintf(json ? stderr : stdout,
+                    "node %lu isn't needed any more. It is unreachable, so its disk still has its "
+                    "data, which no erasure reaches: wipe the disk, or start the node once more\n",
+                    node);
         if (json) {
             if (now.empty || now.stays != told.stays || now.moves != told.moves)
                 print_leaving_json(&now);
-        } else if (now.empty) {
-            printf("node %lu holds nothing any more%s\n", node,
-                   now.alive ? ": it may be stopped" : "");
+        } else if (now.empty && now.alive) {
+            printf("node %lu holds nothing any more: it may be stopped\n", node);
         } else if (now.stays != told.stays || now.moves > told.moves) {
             print_leaving(&now);
         } else if (poll % PROGRESS_POLLS == 0) {

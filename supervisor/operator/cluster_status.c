@@ -115,7 +115,7 @@ static void print_nodes(const json_t *nodes, unsigned columns, struct buf *out)
 static void fill_node(const json_t *node, char row[NODE_COLUMNS][TABLE_CELL_LEN])
 {
     bool alive = is_true(node, "alive");
-    bool heard = number_of(node, "boot") != 0;
+    bool heard = number_of(node, "boot") != 0 || is_true(node, "listed");
     bool refused = strcmp(text_of(node, "refusal"), "-") != 0;
     snprintf(row[NODE], TABLE_CELL_LEN, "%lld%s", number_of(node, "node"),
              is_true(node, "self") ? " (here)" : "");

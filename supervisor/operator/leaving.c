@@ -14,7 +14,7 @@
 void leaving_look(struct leaving *leaving, const struct msg_cluster_reply *reply, uint64_t now_ms)
 {
     struct leaving now = {.node = leaving->node};
-    bool has_told = false;
+    bool has_told = false, is_in_split = false;
     struct rec_report_node its;
     for (struct span list = reply->nodes; rec_next_report_node(&list, &its) == ERR_OK;) {
         if (its.node != now.node)
@@ -22,6 +22,7 @@ void leaving_look(struct leaving *leaving, const struct msg_cluster_reply *reply
         now.alive = its.alive;
         now.taken_back = its.removed == 0;
         has_told = its.holds_unknown == 0;
+        is_in_split = its.has_split_copies != 0;
     }
     uint64_t unheard = 0;
     struct rec_report_replica copy;
@@ -33,6 +34,7 @@ void leaving_look(struct leaving *leaving, const struct msg_cluster_reply *reply
     }
     bool none_known = now.moves + now.stays == 0;
     now.empty = now.alive && has_told && none_known;
+    now.awaits_split = now.alive && none_known && is_in_split;
 
     /* An unreachable node can't say what it holds. Its replicas don't matter once all that should
      * stay are known to vote. */

@@ -13,6 +13,7 @@ struct leaving {
     bool alive, taken_back, empty; /* taken_back: the removal was undone */
     unsigned moves;                /* the node's replicas that go once their successors vote */
     unsigned stays;                /* the node's replicas that no other node can take */
+    bool awaits_split;             /* only a split's buckets, new or replaced, remain on it */
     uint64_t unheard;   /* index + 1 of a node that must report before `empty` is known; 0: none */
     bool missed;        /* the node is unreachable, and no replica is listed on it */
     uint64_t missed_ms; /* the time since which `missed` has held in every report */

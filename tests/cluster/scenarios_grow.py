@@ -243,7 +243,7 @@ class Life:
         trial, gone = self.trial, self.cluster.nodes[1]
         trial.fault("node 1 killed and removed")
         gone.kill()
-        self.says(command(self.first, "remove", 1), "node 1 holds nothing any more")
+        self.says(command(self.first, "remove", 1), "node 1 isn't needed any more")
         wait_placed(self.cluster, 0, 2, 3, 4)
         trial.expect(bool(on_disk(gone)), "its directory still has copies")
         before, begin = elections(self.cluster), time.monotonic()

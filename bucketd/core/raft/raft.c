@@ -295,6 +295,7 @@ void raft_get_state(const struct raft *raft, struct replica_state *ret_state)
         .rivalry = birth_rivalry(raft),
         .handicap = members_handicap(raft),
         .voters = wal_voters(log)->count,
+        .step = wal_step(log),
         .disk_id = wal_disk_id(log),
         .bytes = wal_written_bytes(log),
         .lag = max_u64(raft->group_idx, wal_commit_idx(log)) - wal_commit_idx(log),

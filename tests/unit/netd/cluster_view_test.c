@@ -1,4 +1,5 @@
 /* The cluster in words: who leads, who lags, what is wrong. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "netd/cluster/view.h"
@@ -173,6 +174,29 @@ START_TEST(faults_of_nodes_are_named_and_own_ones_explained)
 }
 END_TEST
 
+/* Node 1 leads, and only a fenced leader stops its buckets. */
+START_TEST(fenced_nodes_share_one_line)
+{
+    hear_all();
+    view.nodes[_i].faults = view.nodes[2].faults = 1U << FAULT_FENCED;
+    char expected[200];
+    snprintf(expected, sizeof expected,
+             "a split has stopped appends and reads on node %d and 1 more, and is stuck: check the "
+             "other problems, the disks, and `sierradb status` there\n",
+             _i);
+    ck_assert_str_eq(finish(), expected);
+    ck_assert_int_eq(view.state, _i == 1 ? VIEW_UNAVAILABLE : VIEW_DEGRADED);
+}
+END_TEST
+
+START_TEST(a_listed_node_that_was_not_heard_is_unreachable)
+{
+    hear_all();
+    view.nodes[2] = (struct rec_report_node){.node = 2, .listed = 1, .since_ms = 2500};
+    ck_assert_str_eq(finish(), "node 2 is unreachable for at least 2.5 s\n");
+}
+END_TEST
+
 START_TEST(replicas_with_troubles)
 {
     hear_all();
@@ -187,12 +211,11 @@ START_TEST(replicas_with_troubles)
     heard.ready = heard.full = true;
     view_hear(&view, 1, &heard);
     view.nodes[2].health = NODE_STOPPING;
-    ck_assert_str_eq(finish(),
-                     "node 1 (b:1): the disk is full for 1 of its 2 buckets\n"
-                     "node 2 (c:1) is stopping\n"
-                     "bucket 0: the replica on node 0 isn't in sync (20 entries behind)\n"
-                     "bucket 1: the log on node 0 is corrupt and awaits repair\n"
-                     "bucket 1: its process on node 2 is down\n");
+    ck_assert_str_eq(finish(), "node 1 (b:1): the disk is full for 1 of its 2 buckets\n"
+                               "node 2 (c:1) is stopping\n"
+                               "bucket 0: the replica on node 0 isn't in sync (20 entries behind)\n"
+                               "bucket 1: the log on node 0 is corrupt and awaits repair\n"
+                               "bucket 1: its process on node 2 is down\n");
     ck_assert_int_eq(view.state, VIEW_DEGRADED);
     ck_assert_uint_eq(view_replica(&view, 0, 0)->lag, 20);
     struct buf reasons = {0};
@@ -403,6 +426,8 @@ int main(void)
     tcase_add_test(tcase, the_highest_term_tells_who_leads);
     tcase_add_test(tcase, an_election_under_way_has_no_leader);
     tcase_add_test(tcase, faults_of_nodes_are_named_and_own_ones_explained);
+    tcase_add_loop_test(tcase, fenced_nodes_share_one_line, 0, 2);
+    tcase_add_test(tcase, a_listed_node_that_was_not_heard_is_unreachable);
     tcase_add_test(tcase, replicas_with_troubles);
     tcase_add_test(tcase, nodes_with_other_users_than_most_are_named);
     tcase_add_test(tcase, a_replica_far_behind_is_told_although_it_answers_reads);

@@ -61,7 +61,8 @@ def check_refused(nodes, count, pattern):
     before = [meta_of(node) for node in nodes]
     done = buckets(nodes[0], count, check=False)
     assert (done.returncode, done.stdout) == (1, "")
-    assert re.fullmatch(f"sierradb: {pattern} must remain for appends: free or add disk space\n", done.stderr)
+    warning = "sierradb: warning: .*\n" if len(nodes) > 1 and "nodes" not in before[0] else ""
+    assert re.fullmatch(f"{warning}sierradb: {pattern} must remain for appends: free or add disk space\n", done.stderr)
     assert [meta_of(node) for node in nodes] == before
     assert split_of(nodes[0]) == {}
 
