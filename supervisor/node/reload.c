@@ -93,6 +93,7 @@ static int spawn_trial(struct node *node)
     const struct config *config = node->config;
     struct reload *reload = &node->reload;
     const char *sentinel = config->network.sentinel_address;
+    const bool has_peers = config_has_others(config) || node->joins;
     char option[] = "--check-config";
     char dir[PATH_MAX + 16];
     char ports[64];
@@ -100,7 +101,7 @@ static int spawn_trial(struct node *node)
     (void)snprintf(ports, sizeof ports, RELOAD_PORTS "=,%u,%u,%u,%u,",
                    address_port(config->network.client_address),
                    sentinel[0] != '\0' ? address_port(sentinel) : 0,
-                   config_has_others(config) ? address_port(config->network.cluster_address) : 0,
+                   has_peers ? address_port(config->network.cluster_address) : 0,
                    helper_state(node->helpers[HELPER_WEB], &(struct helper_state){0})
                        ? address_port(config->http.address)
                        : 0);

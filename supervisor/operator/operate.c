@@ -67,9 +67,15 @@ int operate_reload(const struct options *options)
     if (!operate_open(options, &config, &client))
         return EXIT_FAILURE;
     control_client_set_timeout(client, 2 * CONTROL_TRIAL_MS_MAX);
-    const bool done = control_client_ask(client, &request, &answer) &&
-                      wait_reloaded(client, answer.u.restart_reply.old_boot,
-                                    options_get(options, "json") != NULL);
+    struct span why;
+    const bool has_passed = control_client_try(client, &request, &answer, &why);
+    if (!has_passed && span_equal(why, span_str("this node runs no such process")))
+        why = span_str("the running version is too old for this command: run --check-config, and "
+                       "then send it SIGUSR2, or restart it");
+    if (!has_passed)
+        fprintf(stderr, "sierradb: %.*s\n", (int)why.len, (const char *)why.ptr);
+    const bool done = has_passed && wait_reloaded(client, answer.u.restart_reply.old_boot,
+                                                  options_get(options, "json") != NULL);
     control_client_close(client);
     config_release(&config);
     return done ? EXIT_SUCCESS : EXIT_FAILURE;

@@ -12,6 +12,7 @@ import pytest
 from support.installation import install, replace, running_files, starts
 from support.node import ROOT, build_dir, wait_for
 from support.resp import Error
+from support.timing import DEADLINE_S
 
 BASE = "bucket: {count: 1}\nsegment: {size_bytes: 1MiB}\n"
 STRICT = "append: {strict_versioning: true}\n"
@@ -99,6 +100,24 @@ def test_settings_with_which_a_start_fails_are_refused(begin, settings, next_por
             check_refused(node, words)
     settings.unlink()
     check_refused(node, "No such file")
+
+
+@pytest.mark.slow
+def test_a_node_that_waits_to_join_takes_corrected_peers(start, settings, next_port):
+    """The node's own cluster port doesn't count as taken."""
+    wrong, right = next_port(), next_port()
+    config = {"node.index": 1, "cluster.secret": "5c1e0b7a93d24f68"}
+    text = f"network: {{cluster_address: '127.0.0.1:{next_port()}', peers: ['127.0.0.1:%d']}}"
+    replace(settings, text % wrong)
+    node = start(config, args=["-c", str(settings)], wait=False)
+    node.config = {}  # Commands need only the directory.
+    wait_for("the node waits", lambda: "netd" in node.cli("status", "-d", node.dir, check=False).stdout)
+    replace(settings, text % right)
+    with socket.create_server(("127.0.0.1", right)) as peer:
+        peer.settimeout(DEADLINE_S)
+        done = reload(node)
+        assert done.returncode == 0, done.stderr
+        peer.accept()[0].close()
 
 
 @pytest.mark.slow

@@ -173,6 +173,7 @@ def wait_until_held(node, command, path):
         ("users", "user app on >secret +nothing\n"),
         ("users", None),
         ("archive.key", "short"),
+        ("archive.old", None),
         ("archive.key", "b" * 31 + "0123456789abcdef"),
     ],
 )
@@ -180,9 +181,11 @@ def test_a_broken_file_holds_the_switch(start, tmp_path, name, text):
     certificate, path = Certificate(tmp_path), tmp_path / name
     replace(tmp_path / "users", f"user default on >{PASSWORD} ~* +@all\n")
     replace(tmp_path / "archive.key", "a" * 31 + "0123456789abcdef")
+    replace(tmp_path / "archive.old", "")
     files = {"network.users_file": tmp_path / "users", "archive.key_file": tmp_path / "archive.key"}
     archive = {"archive.url": tmp_path / "archive", "archive.interval_ms": 100}
-    config = ONE | certificate.config | (files | archive if name == "archive.key" else files)
+    archive["archive.old_keys_file"] = tmp_path / "archive.old"
+    config = ONE | certificate.config | (files | archive if name.startswith("archive") else files)
     node = start(config, password=PASSWORD)
     context, good = certificate.context(), path.read_text(encoding="utf-8")
     certificate.context = lambda: context
