@@ -9,7 +9,10 @@
  *    and behind in another.
  *
  * Either failure proves a divergence. Passing doesn't prove the opposite: a corrupt entry isn't
- * compared, and test 2 can't judge the nodes of a cluster. */
+ * compared, and test 2 can't judge the nodes of a cluster.
+ *
+ * `backup --keep` needs the opposite proof, that one backup continues another. There the chains
+ * must be equal at the earlier one's last entry, and an entry that can't be read fails the test. */
 #include "supervisor/backup/divergence.h"
 
 #include <inttypes.h>
@@ -19,6 +22,8 @@
 #include "bucketd/readonly/disk_read.h"
 #include "common/layout.h"
 
+static bool open_quietly(struct source *source);
+static bool has_log_of(const struct source *later, const struct source *earlier, uint32_t bucket);
 static bool check_pair(const struct source *one, const struct source *other);
 static bool is_whole_store(const struct source *source);
 static bool check_chains(const struct choice *one, const struct choice *other, uint32_t bucket);
@@ -35,6 +40,43 @@ bool divergence_rule_out(const struct source *sources, size_t count)
         }
     }
     return true;
+}
+
+bool divergence_continues(const char *later_dir, const char *earlier_dir)
+{
+    struct source later = {.store.dir = later_dir};
+    struct source earlier = {.store.dir = earlier_dir};
+    bool continues = open_quietly(&later) && open_quietly(&earlier);
+    for (uint32_t bucket = 0; continues && bucket < earlier.meta->bucket_count; bucket++)
+        continues = has_log_of(&later, &earlier, bucket);
+    source_close(&later);
+    source_close(&earlier);
+    return continues;
+}
+
+static bool open_quietly(struct source *source)
+{
+    struct buf error = {0};
+    const bool is_open = source_open_damaged(source) && source->facts != NULL &&
+                         meta_read(source->store.dir, &source->meta, &error) == ERR_OK;
+    buf_release(&error);
+    return is_open;
+}
+
+/* The chain can't tell whether an event has kept its content, and a restore may have undone the
+ * deletion that took it. So both backups must be of one generation. */
+static bool has_log_of(const struct source *later, const struct source *earlier, uint32_t bucket)
+{
+    const struct choice ours = choice_of(later, bucket);
+    const struct choice theirs = choice_of(earlier, bucket);
+    struct entry_head found;
+    struct entry_head last;
+    if (theirs.idx == 0)
+        return true;
+    return later->meta->generation == earlier->meta->generation && ours.idx >= theirs.idx &&
+           read_head(&ours, bucket, theirs.idx, &found) && found.idx == theirs.idx &&
+           read_head(&theirs, bucket, theirs.idx, &last) && last.idx == theirs.idx &&
+           found.chain == last.chain;
 }
 
 /* Tests 1 and 2. */
@@ -73,8 +115,13 @@ static bool check_chains(const struct choice *one, const struct choice *other, u
     struct entry_head theirs;
     if (idx == 0)
         return true;
-    if (!read_head(one, bucket, idx, &ours) || !read_head(other, bucket, idx, &theirs))
+    if (!choice_check(one, bucket) || !choice_check(other, bucket))
         return false;
+    const bool is_read = read_head(one, bucket, idx, &ours);
+    if (!is_read || !read_head(other, bucket, idx, &theirs))
+        return source_refuse("%s can't be compared with the other backups. If it stays unreadable, "
+                             "leave it out",
+                             (is_read ? other : one)->source->store.dir);
     if (ours.idx != idx || theirs.idx != idx || ours.chain == theirs.chain)
         return true;
     char why[64];
@@ -87,8 +134,6 @@ static bool check_chains(const struct choice *one, const struct choice *other, u
 static bool read_head(const struct choice *choice, uint32_t bucket, uint64_t idx,
                       struct entry_head *ret_head)
 {
-    if (!choice_check(choice, bucket))
-        return false;
     const struct wal_config wal = source_log(choice->source, bucket);
     const struct layout_path dir = layout_bucket(choice->source->store.dir, bucket);
     struct disk *disk = disk_read_open(dir.text);
@@ -106,10 +151,7 @@ static bool read_head(const struct choice *choice, uint32_t bucket, uint64_t idx
         entries_close(&entries);
     }
     *ret_head = head;
-    return disk_read_finish(disk) ||
-           source_refuse("%s can't be compared with the other backups. If it stays unreadable, "
-                         "leave it out",
-                         choice->source->store.dir);
+    return disk_read_finish(disk);
 }
 
 static bool refuse(const struct source *one, const struct source *other, const char *why)

@@ -7,3 +7,6 @@
 /* Returns true unless some pair of the backups has diverged, or can't be compared. A message went
  * to stderr then. */
 bool divergence_rule_out(const struct source *sources, size_t count);
+/* Returns true if the backup in `later_dir` is known to have every entry of the one in
+ * `earlier_dir`. */
+bool divergence_continues(const char *later_dir, const char *earlier_dir);

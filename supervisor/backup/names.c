@@ -12,6 +12,8 @@
 #include <time.h>
 
 #include "common/assert.h"
+#include "common/layout.h"
+#include "supervisor/backup/divergence.h"
 #include "supervisor/files/tree.h"
 
 #define INCOMPLETE "-incomplete"
@@ -19,6 +21,7 @@
 static int list_target(const char *target, struct dirent ***ret_entries);
 static char **future_first(char **names, size_t past, size_t count);
 static bool remove_parts(const char *target);
+static bool remove_backup(const char *target, const char *name);
 
 void names_make(uint32_t node, char name[static NAMES_NAME_MAX])
 {
@@ -112,27 +115,39 @@ static bool remove_parts(const char *target)
     return removed;
 }
 
-/* It has lost its name before anything of it is missing. */
 bool names_prune(const char *target, uint32_t node, const char *made, uint64_t keep)
 {
     char **names;
-    size_t count = names_list(target, node, made, &names), complete = 0;
+    size_t count = names_list(target, node, made, &names);
     bool removed = count > 0; /* a listing that succeeds has `made` */
-    for (size_t i = 0; i < count; i++)
-        complete += strstr(names[i], INCOMPLETE) == NULL;
-    for (size_t i = 0; i < count; i++) {
-        char path[4096], part[4096];
-        snprintf(path, sizeof path, "%s/%s", target, names[i]);
-        snprintf(part, sizeof part, "%s/" NAMES_PART "%s", target, names[i]);
-        if (removed && complete > keep && strstr(names[i], INCOMPLETE) == NULL) {
-            complete--;
-            removed = rename(path, part) == 0;
-            if (!removed)
-                fprintf(stderr, "sierradb: %s: remove: %s\n", path, strerror(errno));
-            removed = removed && tree_remove(part);
-        }
-        free(names[i]);
+    uint64_t kept = 1;
+    while (count-- > 0) {
+        const char *name = names[count];
+        const struct layout_path path = layout_path(target, name);
+        const bool is_older = strcmp(name, made) != 0 && strstr(name, INCOMPLETE) == NULL;
+        if (is_older && !divergence_continues(layout_path(target, made).text, path.text))
+            fprintf(stderr,
+                    "sierradb: warning: --keep leaves %s, which may have events that the new "
+                    "backup lacks: it is damaged, of another store, or from before a restore, a "
+                    "split or a replica's move. Check that this node has the right data, and "
+                    "remove that backup yourself once you don't need it\n",
+                    path.text);
+        else if (is_older && ++kept > keep)
+            removed = removed && remove_backup(target, name);
+        free(names[count]);
     }
     free(names);
     return removed;
+}
+
+/* The backup loses its name before anything of it is missing. */
+static bool remove_backup(const char *target, const char *name)
+{
+    const struct layout_path path = layout_path(target, name);
+    char part[4096];
+    snprintf(part, sizeof part, "%s/" NAMES_PART "%s", target, name);
+    if (rename(path.text, part) == 0)
+        return tree_remove(part);
+    fprintf(stderr, "sierradb: %s: remove: %s\n", path.text, strerror(errno));
+    return false;
 }

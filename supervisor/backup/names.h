@@ -23,6 +23,6 @@ size_t names_list(const char *target, uint32_t node, const char *now, char ***re
 /* Takes the lock, which ends with the process, and removes what isn't whole. False: a message went
  * to stderr. */
 bool names_lock(const char *target);
-/* The oldest complete backups go, until `keep` are left; `made`, the newest, stays. So do
- * incomplete ones: they may have the only copy of events. */
+/* Of `made` and the complete backups that it continues, the oldest go until `keep` are left. All
+ * others stay, since they may have the only copy of events. A warning names the complete ones. */
 bool names_prune(const char *target, uint32_t node, const char *made, uint64_t keep);
