@@ -91,6 +91,16 @@ void disk_posix_close(struct disk *disk)
     free(posix);
 }
 
+void disk_posix_unlock(struct disk *disk)
+{
+    (void)flock(posix_of(disk)->dir, LOCK_UN);
+}
+
+int disk_posix_fd(const struct file *file)
+{
+    return file->fd;
+}
+
 /* Makes each directory of the path that doesn't exist and syncs the one that holds it. */
 static bool make_dirs(const char *path, const struct log *log)
 {

@@ -11,3 +11,7 @@
 struct disk *disk_posix_open(const char *bucket_dir, const struct log *log);
 /* Only when no job uses it any more. Releases the lock. */
 void disk_posix_close(struct disk *disk);
+/* Releases only the lock, for a process that will do nothing more. */
+void disk_posix_unlock(struct disk *disk);
+/* Returns an open file's descriptor, which is borrowed. */
+int disk_posix_fd(const struct file *file);

@@ -163,6 +163,9 @@ static void posix_fatal(struct env *env, enum err err, const char *what)
         _exit(CHILD_EXIT_AGAIN);
     }
     log_error(env->log, "bucket.fatal", "error=%s what=\"%s\"", err_name(err), what);
+    const struct env_posix_links *links = &((struct env_posix *)env)->links;
+    if (err == ERR_NOTFOUND && links->on_missing != NULL)
+        links->on_missing(links->ctx);
     _exit(EXIT_FATAL);
 }
 
@@ -192,9 +195,9 @@ void env_posix_init(struct env_posix *env, uv_loop_t *loop, struct disk *disk,
                   [JOB_MERGE] = {.threads = 0}},
     };
     flusher_init(&env->flusher, loop, disk);
-    /* libuv reads it when the first job comes. */
+    /* libuv reads it when the first job comes. One thread is for watch.h. */
     char threads[16];
-    snprintf(threads, sizeof threads, "%u", read_threads + build_threads + 2);
+    snprintf(threads, sizeof threads, "%u", read_threads + build_threads + 3);
     ASSERT(setenv("UV_THREADPOOL_SIZE", threads, 1) == 0);
 }
 

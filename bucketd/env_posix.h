@@ -14,6 +14,8 @@ struct env_posix_links {
     struct buf *(*outbox)(void *ctx, uint32_t link);
     /* The same bucket's process on another node; NULL where this node is the only replica. */
     struct buf *(*peer)(void *ctx, uint32_t node);
+    /* Called before the process ends because a file is missing. May be NULL. */
+    void (*on_missing)(void *ctx);
 };
 
 struct job_list {

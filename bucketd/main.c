@@ -12,6 +12,7 @@
 #include "bucketd/relay.h"
 #include "bucketd/report.h"
 #include "bucketd/settings.h"
+#include "bucketd/watch.h"
 #include "common/assert.h"
 #include "common/heap.h"
 #include "common/layout.h"
@@ -56,6 +57,7 @@ struct daemon {
     bool has_shelf;
     struct report report;
     struct cpu_wait cpu_wait;
+    struct watch watch;
     bool stopping;
 };
 
@@ -205,6 +207,13 @@ static struct buf *find_peer(void *ctx, uint32_t node)
     return relay_peer(&d->relay, node);
 }
 
+static void on_missing(void *ctx)
+{
+    struct daemon *d = ctx;
+    if (d->watch.bucket != NULL)
+        watch_give_up(&d->watch);
+}
+
 /* --- Relays: called by relay.c --- */
 
 static struct buf *netd_outbox(void *ctx, bool urgent)
@@ -277,8 +286,10 @@ int main(int argc, char **argv)
     d->replicated = config.replica_count > 1 || config.listed;
     d->log_begun = d->args.had_log;
     init_relay(d, &config);
-    env_posix_init(&d->env, &d->loop, disk, &d->log,
-                   &(struct env_posix_links){.ctx = d, .outbox = find_outbox, .peer = find_peer},
+    env_posix_init(
+        &d->env, &d->loop, disk, &d->log,
+        &(struct env_posix_links){
+            .ctx = d, .outbox = find_outbox, .peer = find_peer, .on_missing = on_missing},
                    (unsigned)d->config.threads.read, (unsigned)d->config.threads.write);
     d->bucket = bucket_new(&config, &d->env.env);
     /* Recovery blocks the loop; the supervisor must have heard of us before. */
@@ -343,6 +354,10 @@ static void open_bucket(struct daemon *d)
     bucket_get_stats(d->bucket, &stats);
     log_debug(&d->log, "bucket.ready", "events=%lu segments=%lu recovery_us=%lu", stats.events,
               stats.segments, recovery_us);
+    d->watch = (struct watch){.env = &d->env,
+                              .bucket = d->bucket,
+                              .child = d->child,
+                              .dir = layout_bucket(d->config.dir, d->args.index)};
     child_ready(d->child, recovery_us);
 }
 
@@ -381,6 +396,8 @@ static void end_turn(void *ctx)
         log_debug(&d->log, "cpu.changed", "short=%s", d->cpu_wait.is_short ? "true" : "false");
         bucket_on_cpu(d->bucket, d->cpu_wait.is_short);
     }
+    if (now_ns >= d->watch.due_ns)
+        watch_begin_check(&d->watch);
     if (!d->log_begun)
         tell_log_begun(d);
     if (!d->stopping && d->is_merging != bucket_is_merging(d->bucket)) {
@@ -392,6 +409,7 @@ static void end_turn(void *ctx)
         child_released(d->child);
     } else if (d->stopping && bucket_idle(d->bucket) && all_sent(d)) {
         bucket_record_stop(d->bucket);
+        watch_check(&d->watch);
         child_bye(d->child);
     }
     child_flush(d->child);

@@ -151,6 +151,9 @@ bool bucket_awaits_flush(const struct bucket *bucket);
 bool bucket_idle(const struct bucket *bucket);
 /* Once a bucket that stops is idle: records where its log ends. It waits for the disk. */
 void bucket_record_stop(struct bucket *bucket);
+struct end_record;
+/* As wal_newest_file. A replica that is being removed has no file. */
+struct file *bucket_newest_file(const struct bucket *bucket, struct end_record *ret_end);
 
 /* This copy isn't wanted, the others do without it, and its files are removed: the process ends. */
 bool bucket_is_released(const struct bucket *bucket);

@@ -105,6 +105,7 @@ struct wal {
     struct wal_undo undo;
     uint64_t durable_idx, durable_batch;
     struct lsn durable; /* end of what is synced */
+    struct end_record durable_end; /* flush.end as of the last flush that has ended */
     struct lsn head;    /* where the open group's batch begins */
     uint64_t *checkpoint_seq;
     uint64_t checkpoint_reached;

@@ -237,6 +237,9 @@ enum err wal_open(struct wal *wal, struct wal_recovery *ret_recovery) MUST_CHECK
 /* Records a clean stop, which proves to the next start where the log ends. It waits for the disk,
  * and does nothing while a job runs. The next flush takes the record back. */
 void wal_record_stop(struct wal *wal);
+/* Tells how far the log is durable, and returns that segment's open file. Returns NULL during a
+ * change of segments, and if the log has lost its end. */
+struct file *wal_newest_file(const struct wal *wal, struct end_record *ret_end);
 /* The size of a segment's data.evts. Errors as of the disk. */
 enum err wal_data_bytes(struct disk *disk, uint64_t segment, uint64_t *ret_bytes) MUST_CHECK;
 /* Takes its result, once for each segment: adds it to wal_disk_bytes, or logs a missing file. */

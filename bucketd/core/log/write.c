@@ -54,6 +54,7 @@ enum err wal_record_start(struct wal *wal, uint64_t synced)
     struct wal_flush_job *job = &wal->flush;
     job->end = wal_end_of(wal);
     job->end.synced = synced;
+    wal->durable_end = job->end;
     const enum err err = wal_end_write(wal->env->disk, &job->salt, END_BY_SPACE, &job->end, true);
     return err == ERR_OK ? wal_newest_write_with_end(wal->env->disk, &job->salt, &job->end) : err;
 }
@@ -67,6 +68,12 @@ void wal_record_stop(struct wal *wal)
     const enum err err = wal_end_write(wal->env->disk, &job->salt, END_BY_FLUSH, &job->end, true);
     if (err != ERR_OK) /* The next start is then one as after a crash. */
         log_warn(wal->env->log, "wal.stop_not_recorded", "error=%s", err_name(err));
+}
+
+struct file *wal_newest_file(const struct wal *wal, struct end_record *ret_end)
+{
+    *ret_end = wal->durable_end;
+    return ret_end->disk_id != 0 && ret_end->segment == wal->head.segment ? wal->files.log : NULL;
 }
 
 static void flush_start(struct wal *wal)
@@ -168,6 +175,7 @@ static void flush_done(struct job *base)
     wal->durable = (struct lsn){.segment = at.segment, .offset = batch_next_offset(&group->batch)};
     wal->durable_idx = max_u64(wal->durable_idx, group->last_idx);
     wal->durable_batch = group->number;
+    wal->durable_end = job->end;
     if (wal->callbacks.on_durable != NULL)
         wal->callbacks.on_durable(wal->callbacks.ctx, wal->durable_idx, at,
                                   buf_span(&group->batch.bytes));
