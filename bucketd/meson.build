@@ -81,7 +81,7 @@ log_files_lib = static_library('log_files', 'disk_direct.c', 'disk_posix.c', 're
 bucket_relay_lib = static_library('bucket_relay', 'relay.c', 'report.c', 'settings.c',
   include_directories: root, link_with: [proto_lib, common_lib])
 bucketd = executable('sierradb-bucketd', 'main.c', 'disk_direct.c', 'disk_posix.c', 'env_posix.c', 'flusher.c',
-  'background.c', 'cpu_wait.c', include_directories: root, link_args: whole_program,
+  'background.c', 'cpu_wait.c', 'watch.c', include_directories: root, link_args: whole_program,
   dependencies: [uv, threads],
   link_with: [bucket_core_lib, bucket_relay_lib, link_lib, proto_lib, common_lib],
   install: true, install_dir: get_option('libexecdir') / 'sierradb')

@@ -76,10 +76,10 @@ ROOMS = {
     "bucketd/core": "bucketd/core/search bucketd/core/events bucketd/core/raft bucketd/core/repair bucketd/core/groups"
                     " bucketd/core/scan bucketd/core/index bucketd/core/log bucketd/core/holds bucketd/core/tables"
                     " bucketd/core/split",
-    "bucketd": "bucketd/core",
+    "bucketd": "bucketd/core bucketd/core/log",
     "bucketd/readonly": "bucketd/core/env.h bucketd/core/log",
 
-    "supervisor/node": "bucketd/core/log/format.h proto/client/control.h",
+    "supervisor/node": "bucketd/core/log bucketd/disk_posix.h proto/client/control.h",
     "supervisor/node/live_files.c": "archived/storage/access.h netd/clients/users_file.h netd/commands/act_table.h"
                                     " netd/tls/certificate.h",
     "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/groups bucketd/core/index bucketd/core/log"

@@ -372,6 +372,12 @@ void bucket_record_stop(struct bucket *bucket)
         wal_record_stop(bucket->wal);
 }
 
+struct file *bucket_newest_file(const struct bucket *bucket, struct end_record *ret_end)
+{
+    struct file *file = wal_newest_file(bucket->wal, ret_end);
+    return bucket->copy == COPY_KEPT ? file : NULL;
+}
+
 void bucket_transfer(struct bucket *bucket, uint32_t node)
 {
     if (!raft_is_alone(bucket->raft))

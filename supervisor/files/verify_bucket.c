@@ -21,12 +21,14 @@
 #include "supervisor/files/verify_bucket.h"
 #include "supervisor/files/verify_erased.h"
 #include "supervisor/files/verify_index.h"
+#include "supervisor/files/verify_links.h"
 #include "supervisor/files/verify_positions.h"
 #include "supervisor/files/verify_streams.h"
 #include "supervisor/files/whole_end.h"
 
 #define HELD_KEEP_BYTES (16u << 20)
 #define OUTDATED        "has deleted content that the log has lost; stop the node and remove it"
+#define LAST_COPY       "may have the last copy of events; copy it to a safe place before a start"
 
 struct walk {
     struct verify_bucket *out;
@@ -79,7 +81,9 @@ static void check_held(struct walk *walk, uint64_t idx);
 static void check_entry(struct walk *walk, const struct wal_entry *entry);
 static void check_event(struct walk *walk, const struct event_view *event, uint32_t position);
 static void check_stream(struct walk *walk, const struct event_view *event, uint64_t offset);
+static void check_blanks(struct walk *walk);
 static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const char *what);
+static void on_outside_link(void *ctx, const char *path);
 static void on_wrong_run(void *ctx, const char *name, bool is_outdated);
 static void on_wrong_table(void *ctx, const char *name, bool is_outdated);
 static void run_problem(struct walk *walk, const char *format, ...)
@@ -122,6 +126,9 @@ enum err verify_bucket(struct verify_bucket *out)
     if (err == ERR_OK && wrong != NULL)
         index_problem(&walk, "%s", wrong);
     if (err == ERR_OK) {
+        check_blanks(&walk);
+        if (!out->is_backup)
+            verify_links(out->dir, on_outside_link, &walk);
         run_files_verify(walk.disk, &walk.emptied, on_wrong_run, &walk);
         table_files_verify(walk.disk, on_wrong_table, &walk);
     }
@@ -487,8 +494,25 @@ static void check_stream(struct walk *walk, const struct event_view *event, uint
     if (!uuid_equal(&stream->key, &event->partition_key))
         problem(walk, offset, "stream %s has a second partition key", name_of(walk, event));
     stream->next_version = event->version + 1;
+    if ((event->more & MORE_EMPTIED) != 0)
+        verify_streams_on_emptied(walk->streams, stream, event->version, walk->segment);
     if (!verify_streams_trim(walk->streams, stream, event) && !walk->hole)
         problem(walk, offset, "stream %s: a wrong first version", name_of(walk, event));
+}
+
+/* An emptied event may lack its deletion for good reasons. That entry may be in a corrupt part,
+ * beyond a backup's or a restore's cut, newer than this pass, or still on its way to this replica,
+ * which got the segment from another. A rescue, too, writes emptied events. */
+static void check_blanks(struct walk *walk)
+{
+    struct verify_bucket *out = walk->out;
+    out->blanks = verify_streams_count_unexplained(walk->streams, &out->blanks_segment);
+    if (out->blanks == 0 || walk->hole || out->is_backup || !out->is_original || out->running ||
+        out->listed || out->replica_count > 1)
+        return;
+    out->has_lost_content = true;
+    walk->segment = out->blanks_segment;
+    problem(walk, 0, "events have lost their content, though this log never deleted them");
 }
 
 /* --- the index files --- */
@@ -574,13 +598,29 @@ static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const 
         walk->hole = walk->out->end_damaged = true;
 }
 
+static void on_outside_link(void *ctx, const char *path)
+{
+    struct walk *walk = ctx;
+    walk->out->has_outside_link = true;
+    problem(walk, 0,
+            "%s is a symbolic link out of the bucket's directory, which the sandbox doesn't "
+            "follow; stop the node, and put what it points to in its place",
+            path);
+    if (walk->out->problems == walk->out->list_count)
+        walk->out->list[walk->out->list_count - 1].file = VERIFY_LINK;
+}
+
 /* It is told with its first segment. */
 static void on_wrong_run(void *ctx, const char *name, bool is_outdated)
 {
     struct walk *walk = ctx;
     walk->segment = strtoull(name, NULL, 10);
+    const bool is_last_copy = is_outdated && walk->out->blanks > 0;
+    const char *outdated = is_last_copy ? LAST_COPY : OUTDATED;
     run_problem(walk, "the sorted run %s %s", name,
-                is_outdated ? OUTDATED : "is corrupt; a read or scrubbing will rebuild it");
+                is_outdated ? outdated : "is corrupt; a read or scrubbing will rebuild it");
+    walk->out->harmless -= is_last_copy;
+    walk->out->has_lost_content |= is_last_copy;
 }
 
 static void on_wrong_table(void *ctx, const char *name, bool is_outdated)

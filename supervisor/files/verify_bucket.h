@@ -10,10 +10,12 @@
 #define VERIFY_PROBLEMS_MAX 50u
 /* The `file` of a problem in a sorted run or a lookup table. Its `what` names the actual file. */
 #define VERIFY_RUNS "runs"
+/* The same for a symbolic link. */
+#define VERIFY_LINK "link"
 
 struct verify_problem {
     uint64_t segment, offset;
-    const char *file; /* a static string: a name in the segment's directory, or VERIFY_RUNS */
+    const char *file; /* a static string: a name in the segment's directory, or one of those two */
     char *what;
 };
 
@@ -23,9 +25,10 @@ struct verify_bucket {
     struct uuid cluster_id;
     const char *dir;
     uint32_t node, replica_count;
-    bool listed;    /* the node has a membership list: the log is a replica's, and may be empty */
-    bool had_log;   /* meta.json knows of a log here */
-    bool is_backup; /* it has no segments/newest, and its last segment is sealed */
+    bool listed;      /* the node has a membership list: the log is a replica's, and may be empty */
+    bool had_log;     /* meta.json knows of a log here */
+    bool is_backup;   /* it has no segments/newest, and its last segment is sealed */
+    bool is_original; /* the store was never restored or split */
     void (*on_read)(void *ctx, uint64_t bytes); /* progress: the bytes since the last call */
     void *ctx;
 
@@ -34,9 +37,12 @@ struct verify_bucket {
     uint64_t segments, entries, events, streams, bytes;
     uint64_t indexes, indexes_missing, torn; /* torn: unfinished writes, which a start removes */
     uint64_t problems;
-    uint64_t harmless;           /* the problems that a start repairs in any case */
-    bool end_damaged;            /* the newest segment is corrupt or missing */
-    bool is_behind_record;       /* the log has less than segments/newest records */
+    uint64_t harmless;               /* the problems that a start repairs in any case */
+    uint64_t blanks, blanks_segment; /* as verify_streams_count_unexplained tells */
+    bool has_lost_content;           /* nothing but a segment from another copy explains `blanks` */
+    bool has_outside_link;           /* see verify_links.h */
+    bool end_damaged;                /* the newest segment is corrupt or missing */
+    bool is_behind_record;           /* the log has less than segments/newest records */
     bool foreign;                /* the newest segment is another bucket's, node's or cluster's */
     struct verify_problem *list; /* the first VERIFY_PROBLEMS_MAX problems */
     size_t list_count;

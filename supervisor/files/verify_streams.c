@@ -10,8 +10,22 @@ struct verify_streams {
     struct verify_stream *slots; /* hash 0: free */
     uint64_t count, mask;
     struct buf names;
+    struct buf blanks; /* struct blank_range, in the log's order */
+    struct buf erased; /* struct event_name: what erasures have listed by version */
 };
 
+struct event_name {
+    uint64_t name_at, version;
+};
+
+/* Consecutive versions of one stream that are emptied in one segment. */
+struct blank_range {
+    uint64_t name_at, from, end, segment;
+    uint32_t partition;
+    uint8_t name_len;
+};
+
+static int compare_events(const void *one, const void *other);
 static void grow(struct verify_streams *streams);
 
 struct verify_streams *verify_streams_new(void)
@@ -27,6 +41,8 @@ struct verify_streams *verify_streams_new(void)
 void verify_streams_free(struct verify_streams *streams)
 {
     buf_release(&streams->names);
+    buf_release(&streams->blanks);
+    buf_release(&streams->erased);
     free(streams->slots);
     free(streams);
 }
@@ -74,8 +90,56 @@ bool verify_streams_trim(struct verify_streams *streams, struct verify_stream *s
         if (!known)
             stream->key = deletion.partition_key;
         stream->first = deletion.first;
+        for (size_t i = 0; stream->blanks > 0 && i < deletion_version_count(deletion.versions); i++)
+            BUF_PUSH(
+                struct event_name, &streams->erased,
+                ((struct event_name){stream->name_at, deletion_version(deletion.versions, i)}));
     }
     return follows;
+}
+
+void verify_streams_on_emptied(struct verify_streams *streams, struct verify_stream *stream,
+                               uint64_t version, uint64_t segment)
+{
+    struct blank_range *last =
+        stream->blanks > 0 ? BUF_ITEMS(struct blank_range, &streams->blanks) + stream->blanks - 1
+                           : NULL;
+    if (last != NULL && last->end == version && last->segment == segment) {
+        last->end++;
+        return;
+    }
+    BUF_PUSH(struct blank_range, &streams->blanks,
+             ((struct blank_range){stream->name_at, version, version + 1, segment,
+                                   stream->partition, stream->name_len}));
+    stream->blanks = BUF_COUNT(struct blank_range, &streams->blanks);
+}
+
+uint64_t verify_streams_count_unexplained(struct verify_streams *streams, uint64_t *ret_segment)
+{
+    const size_t erased = BUF_COUNT(struct event_name, &streams->erased);
+    uint64_t count = 0;
+    if (erased > 0)
+        qsort(streams->erased.ptr, erased, sizeof(struct event_name), compare_events);
+    for (size_t i = 0; i < BUF_COUNT(struct blank_range, &streams->blanks); i++) {
+        const struct blank_range *range = BUF_ITEMS(struct blank_range, &streams->blanks) + i;
+        const struct span name = span_of(streams->names.ptr + range->name_at, range->name_len);
+        bool known;
+        const uint64_t first = verify_streams_find(streams, range->partition, name, &known)->first;
+        struct event_name event = {range->name_at, max_u64(range->from, first)};
+        for (; event.version < range->end; event.version++) {
+            const bool is_erased = erased > 0 && bsearch(&event, streams->erased.ptr, erased,
+                                                         sizeof event, compare_events) != NULL;
+            if (!is_erased && count++ == 0)
+                *ret_segment = range->segment;
+        }
+    }
+    return count;
+}
+
+/* Any total order serves the search. */
+static int compare_events(const void *one, const void *other)
+{
+    return memcmp(one, other, sizeof(struct event_name));
 }
 
 static void grow(struct verify_streams *streams)

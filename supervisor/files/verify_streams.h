@@ -17,6 +17,7 @@ struct verify_stream {
     uint64_t next_seq; /* the lowest sequence that its next event can have; only restores use it */
     struct uuid key;   /* the partition key of its first event */
     uint64_t name_at;  /* the name's offset in the table's buffer of names */
+    uint64_t blanks;   /* 1 + the index of its last range of emptied events; 0: it has none */
     uint32_t partition;
     uint8_t name_len;
 };
@@ -28,3 +29,9 @@ struct verify_stream *verify_streams_find(struct verify_streams *streams, uint32
  * if the earlier versions that the event states differ from the tracked ones. */
 bool verify_streams_trim(struct verify_streams *streams, struct verify_stream *stream,
                          const struct event_view *event);
+/* Notes that an event of `stream`, in this segment, has lost its content. */
+void verify_streams_on_emptied(struct verify_streams *streams, struct verify_stream *stream,
+                               uint64_t version, uint64_t segment);
+/* At the log's end, counts the emptied events that no trim or erasure covers. If there are any,
+ * *ret_segment is that of the first. */
+uint64_t verify_streams_count_unexplained(struct verify_streams *streams, uint64_t *ret_segment);

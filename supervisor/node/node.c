@@ -21,6 +21,7 @@
 #include "proto/roster_records.h"
 #include "supervisor/node/first_start.h"
 #include "supervisor/node/internal.h"
+#include "supervisor/node/log_end.h"
 #include "supervisor/node/notify.h"
 #include "supervisor/node/original.h"
 #include "supervisor/node/password.h"
@@ -438,6 +439,8 @@ static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
         set_merging(child, msg->u.merging.is_active);
     else if (msg->tag == TAG_log_begun)
         (c->kind == CHILD_STAGED ? meta_add_staged_log : meta_add_log)(child->node->meta, c->index);
+    else if (msg->tag == TAG_log_replaced && child->number > 0)
+        log_end_record(child, &msg->u.log_replaced);
     else if (msg->tag == TAG_format_needed)
         meta_raise_format(child->node->meta, msg->u.format_needed.format);
     else

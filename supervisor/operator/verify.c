@@ -173,6 +173,7 @@ static bool find_buckets(struct verify *verify)
             .listed = meta->listed,
             .had_log = meta_had_log(meta, i),
             .is_backup = access(layout_path(verify->dir, DATADIR_BACKUP_FILE).text, F_OK) == 0,
+            .is_original = meta->generation == GENERATION_INITIAL,
             .on_read = progress_told,
             .ctx = &verify->progress,
         };
@@ -318,6 +319,10 @@ static const char *effect_of(const struct verify_bucket *bucket)
         return "all is well";
     if (bucket->problems == bucket->harmless)
         return "no event is lost";
+    if (bucket->has_outside_link)
+        return "it can't read what the links point to";
+    if (bucket->has_lost_content)
+        return "events that it never deleted read as $erased";
     if (bucket->foreign)
         return "it doesn't start, since its log belongs to another one";
     if (bucket->replica_count > 1)
@@ -332,7 +337,9 @@ static void print_problems(const struct verify_bucket *bucket)
     for (size_t i = 0; i < bucket->list_count; i++) {
         const struct verify_problem *problem = &bucket->list[i];
         char dir[32];
-        if (strcmp(problem->file, VERIFY_RUNS) == 0)
+        if (strcmp(problem->file, VERIFY_LINK) == 0)
+            printf("%s\n", problem->what);
+        else if (strcmp(problem->file, VERIFY_RUNS) == 0)
             printf("%s/segments/%s: %s\n", bucket->dir, problem->file, problem->what);
         else
             printf("%s/%s/%s, offset %" PRIu64 ": %s\n", bucket->dir,
@@ -342,6 +349,15 @@ static void print_problems(const struct verify_bucket *bucket)
     if (bucket->problems > bucket->list_count)
         printf("bucket %" PRIu32 ": and %" PRIu64 " more\n", bucket->bucket,
                bucket->problems - bucket->list_count);
+    if (bucket->blanks > 0)
+        printf("note: bucket %" PRIu32 ": %" PRIu64 " events, from segment %" PRIu64
+               " on, read as $erased, though no deletion in this log covers them. %s a segment is "
+               "from another copy of the store: put the right one back, from a backup or a "
+               "replica\n",
+               bucket->bucket, bucket->blanks, bucket->blanks_segment,
+               bucket->has_lost_content ? "So"
+                                        : "A rescue, a restore, a replica's lag or a deletion "
+                                          "during a backup or this check explains that. Otherwise");
 }
 
 static void print_json(const struct verify *verify)
@@ -377,14 +393,14 @@ static json_t *json_of_bucket(const struct verify_bucket *bucket)
                                         (json_int_t)problem->offset, "what", problem->what));
     }
     struct aside aside = aside_find(bucket->dir);
-    return json_pack("{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:o, s:i}", "bucket",
-                     (json_int_t)bucket->bucket, "segments", (json_int_t)bucket->segments,
-                     "entries", (json_int_t)bucket->entries, "events", (json_int_t)bucket->events,
-                     "streams", (json_int_t)bucket->streams, "bytes", (json_int_t)bucket->bytes,
-                     "indexes", (json_int_t)bucket->indexes, "indexes_missing",
-                     (json_int_t)bucket->indexes_missing, "torn", (json_int_t)bucket->torn,
-                     "problem_count", (json_int_t)bucket->problems, "problems", problems,
-                     "set_aside", (int)aside.count);
+    return json_pack(
+        "{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:o, s:i, s:I}", "bucket",
+        (json_int_t)bucket->bucket, "segments", (json_int_t)bucket->segments, "entries",
+        (json_int_t)bucket->entries, "events", (json_int_t)bucket->events, "streams",
+        (json_int_t)bucket->streams, "bytes", (json_int_t)bucket->bytes, "indexes",
+        (json_int_t)bucket->indexes, "indexes_missing", (json_int_t)bucket->indexes_missing, "torn",
+        (json_int_t)bucket->torn, "problem_count", (json_int_t)bucket->problems, "problems",
+        problems, "set_aside", (int)aside.count, "unexplained_erased", (json_int_t)bucket->blanks);
 }
 
 static double seconds_since(const struct timespec *from)
