@@ -124,9 +124,9 @@ def test_an_online_backup_fails_or_is_complete(start, node, backup, tmp_path):
         assert done.returncode == 1 or count_events(folder) == EVENTS + 1, call
 
 
-def test_a_backup_fails_or_removes_the_older_ones(node, tmp_path):
+def test_a_backup_fails_or_removes_the_older_ones(node, backup, tmp_path):
     def prepare(folder):
-        (folder / "20000101-000000.000-node0").mkdir(parents=True)
+        shutil.copytree(backup, folder / "20000101-000000.000-node0")
 
     folder = tmp_path / "backups"
     words = ["backup", folder, "-d", node.dir, "--offline", "--rate", "0", "--keep", "1"]
