@@ -13,6 +13,7 @@ import math
 import os
 import threading
 import time
+from concurrent import futures
 from concurrent.futures import Future, InvalidStateError
 from typing import Protocol
 
@@ -20,6 +21,8 @@ from .effects import Operation, Wait
 
 # A shutdown waits this much longer than its timeout, while the events of unfinished handlers are given back.
 GIVE_BACK_S = 2.0
+# A thread that waits for a worker's end wakes this often, so that Python can run the handlers of signals.
+SIGNAL_S = 0.2
 
 
 class Stop(Protocol):
@@ -27,6 +30,28 @@ class Stop(Protocol):
 
     def is_set(self) -> bool:
         """Returns whether the loop or wait must end."""
+
+
+class Ending(Future[None]):
+    """The end of a worker, for which a program's main thread may wait for months.
+
+    The kernel may give a signal to any thread, but Python runs its handler only in the main one, and only when that
+    wakes up. A plain future would sleep through the SIGTERM that is meant to stop the worker."""
+
+    def result(self, timeout: float | None = None) -> None:
+        """Waits for the end, and raises the worker's error."""
+        self._await(timeout)
+        super().result(0)
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        """Waits for the end, and returns the worker's error."""
+        self._await(timeout)
+        return super().exception(0)
+
+    def _await(self, timeout: float | None) -> None:
+        until = math.inf if timeout is None else time.monotonic() + timeout
+        while not self.done() and (left := until - time.monotonic()) > 0:
+            futures.wait([self], min(left, SIGNAL_S))
 
 
 class Loop:

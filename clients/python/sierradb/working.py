@@ -41,7 +41,7 @@ from .errors import (
 from .groups import Delivery, Terms
 from .hooks import caused_by, with_metadata
 from .keys import key_of
-from .loops import Stop
+from .loops import Ending, Stop
 from .model import Group
 from .projecting import wait_out
 from .reading import BLOCK_MS, PAGE_EVENTS, logger
@@ -82,7 +82,7 @@ class Worker:
         self._session, self._group, self._handler, self.options = session, group, handler, options
         self._title = f"the worker of {group.name} on {group.key}"
         self.loop = session.loops.begin(options.stop, follows=options.follow)
-        self.done: Future[None] = Future()
+        self.done = Ending()
         self.done.set_running_or_notify_cancel()
         self._consumer = Consumer(session, group, self.loop.goes_on)
         self._terms: Terms | None = None

@@ -19,6 +19,7 @@ from driver_values import decode, encode, encode_error
 from payments import Payments
 from sierradb import Client, Outcome, Park, RetryLater, Snapshots, UnavailableError, Versions, contention
 from sierradb.contention import STALL_S
+from sierradb.loops import SIGNAL_S
 
 inboxes, clients, stops, numbers = {}, {}, collections.defaultdict(threading.Event), itertools.count()
 writing, services, exporters, shutdowns = threading.Lock(), {}, {}, []
@@ -142,4 +143,5 @@ if __name__ == "__main__":
     signal.signal(signal.SIGTERM, lambda *_: os._exit(not [shut_down() for shut_down in shutdowns]))
     listener = threading.Thread(target=listen, daemon=True)
     listener.start()
-    listener.join()
+    while listener.is_alive():
+        listener.join(SIGNAL_S)  # The signal may reach another thread, which doesn't wake this one.

@@ -14,6 +14,7 @@ import contextlib
 import enum
 import inspect
 import os
+import signal
 import subprocess
 import sys
 import threading
@@ -257,6 +258,24 @@ def test_a_started_worker_outlives_exits_and_cancellations(store, name):
         db.start_worker(group, exits, follow=False).result()
         asyncio.run(main())
         assert len(list(db.read(f"{name}-out"))) == 2
+
+
+@pytest.mark.parametrize("wait", ["result", "exception"])
+def test_a_signal_that_reaches_another_thread_stops_a_started_worker(store, name, wait):
+    """A thread that is just starting may take a signal that was sent to the process. Python runs the signal's handler
+    only in the main thread, and doesn't wake it for that. (Scenario 37.)"""
+    def send(view, event):
+        wait_for("the main thread waits", lambda: sys._current_frames()[main].f_code.co_name == "wait")
+        signal.pthread_kill(threading.get_ident(), signal.SIGUSR1)
+        wait_for("the stop", view.is_stopping)
+
+    main, db = threading.get_ident(), Client(*store.urls(), timeout=DEADLINE_S)
+    db.append(NewEvent(name, "Job"))
+    previous = signal.signal(signal.SIGUSR1, lambda *_: db.close())
+    try:
+        assert getattr(db.start_worker(Group(name, "g"), send), wait)(DEADLINE_S) is None
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
 
 
 def test_a_shutdown_waits_for_a_projection_s_batch(store, name):
