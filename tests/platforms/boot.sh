@@ -1,6 +1,6 @@
 #!/bin/bash
 # Boots the Debian system in a folder, with its own systemd, processes and network; ends when that does. Needs root.
-#   boot.sh FOLDER
+#   boot.sh FOLDER [SHARED]        SHARED is a folder that the system has at /mnt/shared
 # It calls itself a second time, as the first process of the new system.
 set -euo pipefail
 cd "$1"
@@ -12,7 +12,7 @@ if [[ $$ -ne 1 ]]; then
     group=groups/sierradb-test-$$
     mkdir "$group"
     echo $$ >"$group/cgroup.procs"
-    unshare --mount --pid --net --uts --ipc --cgroup --fork --kill-child "${BASH_SOURCE[0]}" "$1" || true
+    unshare --mount --pid --net --uts --ipc --cgroup --fork --kill-child "${BASH_SOURCE[0]}" "$@" || true
     echo $$ >groups/cgroup.procs
     find "$group" -depth -type d -exec rmdir {} +
     exit
@@ -21,6 +21,7 @@ fi
 mount --make-rprivate /
 mount --bind . "$1"
 cd "$1"
+[[ $# -eq 1 ]] || mount --mkdir --bind "$2" mnt/shared
 # It sees enough of the machine to start, and can change nothing there: systemd also sets values of the kernel and the
 # modes of devices.
 mount -t proc proc proc
