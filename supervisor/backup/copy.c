@@ -568,7 +568,7 @@ static bool has_no_data_after(const struct bucket_copy *bucket, struct entries *
                               const struct segment_footer *footer)
 {
     const struct point *point = bucket->point;
-    struct entry_head head = {0};
+    struct entry_head head = {.kind = ENTRY_NOOP};
     struct span entry;
     if (footer->last_idx <= entries->idx || footer->last_idx > point->idx)
         return false;

@@ -124,7 +124,7 @@ def test_only_a_first_membership_change_brings_a_warning(make, gate, factor):
 
 @needs_root
 def test_the_check_of_the_disks_counts_the_further_replicas_of_the_parents(make):
-    """The bucket has 10 MB, and its children need about 28. With the bucket's own new replica, that is over 50."""
+    """The small disk has space for the children, but not also for a new replica of their parent."""
     nodes = make(3, SMALL_SEGMENTS | {"replication.factor": 1, "segment.size_bytes": 1 << 20})
     start_all(nodes)
     fill(nodes[0], 200, 50_000)
