@@ -201,7 +201,7 @@ def entries_of(node: Node) -> list[dict[str, Any]]:
 
 def is_missed(store: Store, witness: Node, index: int) -> bool:
     report = json.loads(store.attempt("cluster", "status", "--json", node=witness).stdout or "{}")
-    return any(each["node"] == index and not each["alive"] for each in report.get("nodes", []))
+    return "nodes" in report and not any(each["node"] == index and each["alive"] for each in report["nodes"])
 
 
 def is_removed(witness: Node, index: int) -> bool:

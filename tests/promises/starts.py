@@ -63,7 +63,10 @@ def lose_machine(world: World, node: Node, directory: str, peers: str, forbids: 
         check_foreign(store, node)
     if directory == "foreign" or not is_original:
         store.stop([node], kills=True)
-        members.rejoin(store, node)
+        if node in store.leaving:  # A join would undo its removal.
+            members.replace(world, node)
+        else:
+            members.rejoin(store, node)
     members.settle(store)
 
 
