@@ -79,6 +79,7 @@ def test_what_is_wrong_with_a_certificate_is_named(tmp_path):
 
 def test_a_data_directory_that_would_stop_the_start_is_refused(start):
     node = start({"bucket.count": 2})
+    node.cli("run", "-d", node.dir, "EAPPEND", "order-17", "Placed")  # An unused store would take another count.
     assert check(node.dir, node.config).returncode == 0
     assert "this data directory was created with 2" in refusal(node.dir, {"bucket.count": 4})
     node.stop()
