@@ -57,8 +57,9 @@ def endurance() -> list[Step]:
 
 def crash() -> list[Step]:
     return [
-        # In a fresh clone, this step first builds every released version.
-        on(RELEASE, "upgrade", SCENARIOS, f"tests/upgrade/run {SEED}", minutes=120),
+        # In a fresh clone, these steps first build every released version.
+        *(on(RELEASE, name, SCENARIOS, f"tests/upgrade/run {SEED} --shard {part}/2", minutes=120)
+          for part, name in enumerate(("upgrade", "upgrade-2"), 1)),
         on(RELEASE, "crash-kills", SCENARIOS, f"tests/crash/run --cycles 200 {SEED}"),
         on(RELEASE, "crash-restart", SCENARIOS, "tests/crash/restart"),
         on(RELEASE, "crash-netds", SCENARIOS, "tests/crash/netds restart"),
@@ -165,6 +166,7 @@ def simulation() -> list[Step]:
         on(RELEASE, "sim-nodes", SEEDS, f"{run} --nodes --seeds 500", load=BACKGROUND),
         on(RELEASE, "sim-workers", SEEDS, f"{run} --workers --seeds 500", load=BACKGROUND),
         on(RELEASE, "sim-split", SEEDS, f"{run} --nodes --with split --seeds 200", load=BACKGROUND),
+        on(RELEASE, "sim-starts", SEEDS, f"{run} --nodes --with empty-start --seeds 100", load=BACKGROUND),
         on(RELEASE, "sim-archive", SEEDS, f"{run} --archive --seeds 1000", load=BACKGROUND),
         on(RELEASE, "sim-determinism", SEEDS, f"{run} --seeds 50 --check-determinism", load=BACKGROUND),
         on(RELEASE, "sim-nodes-determinism", SEEDS, f"{run} --nodes --seeds 10 --check-determinism", load=BACKGROUND),

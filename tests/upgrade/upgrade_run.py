@@ -34,6 +34,7 @@ import zones
 from released import BY_VERSION, FIRST, NEWEST, RELEASES, UNRELEASED, Release
 from support.node import build_dir, first_port
 from support.report import Result
+from support.shard import shard
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PARTS = ["interface", "directories", "programs", "access", "rolling", "formats", "positions", "growth", "zones",
@@ -156,6 +157,7 @@ def main() -> None:
     parser.add_argument("--record", metavar="VERSION", help="keep what this build offers and writes as that version's")
     parser.add_argument("--source", default=interface.ROOT, help="with --record: what was built")
     parser.add_argument("--only", default="", metavar="TEXT", help="only the cases whose names have this in them")
+    parser.add_argument("--shard", type=shard, default=(1, 1), metavar="I/N", help="the I-th of N equal parts")
     parser.add_argument("--mixed", nargs="+", choices=mixed.NAMES, metavar="SCENARIO",
                         help="only these of tests/cluster, on nodes of two versions")
     parser.add_argument("--release", choices=BY_VERSION, default=NEWEST.version, help="with --mixed: the older one")
@@ -173,14 +175,14 @@ def main() -> None:
     if not options.quick:
         print(f"seed {options.seed}", flush=True)
     result = Result()
-    for part in ["mixed"] if options.mixed else options.parts or (QUICK_PARTS if options.quick else PARTS):
-        for name, release, run in cases(part, options, result):
-            if options.only not in name:
-                continue
-            if why := release and release.why_not():
-                result.skip(name, why)
-            else:
-                result.case(name, run)
+    parts = ["mixed"] if options.mixed else options.parts or (QUICK_PARTS if options.quick else PARTS)
+    chosen = [case for part in parts for case in cases(part, options, result) if options.only in case[0]]
+    number, count = options.shard
+    for name, release, run in chosen[number - 1::count]:
+        if why := release and release.why_not():
+            result.skip(name, why)
+        else:
+            result.case(name, run)
     result.finish()
 
 
