@@ -4,11 +4,13 @@ import configparser
 import json
 import os
 import shlex
+import shutil
 import signal
 import socket
 from pathlib import Path
 
 import pytest
+from shared.old_builds import old_build
 from support.installation import install, replace, running_files, starts
 from support.node import ROOT, build_dir, wait_for
 from support.resp import Error
@@ -165,6 +167,29 @@ def test_a_switched_link_starts_the_new_programs(begin, tmp_path):
     current.symlink_to(install(tmp_path / "new"))
     assert reload(node).returncode == 0
     assert {inode for _, inode in running_files(node)} <= {path.stat().st_ino for path in current.glob("*/*")}
+
+
+@pytest.mark.slow
+def test_sigusr2_goes_from_the_last_release_to_this_one_and_back(begin, tmp_path):
+    old, build = Path(old_build("0.6.0")), tmp_path / "build"
+
+    def put(source):
+        for path in source.glob("*/sierradb*"):
+            if path.is_file():
+                (build / path.parent.name).mkdir(parents=True, exist_ok=True)
+                os.replace(shutil.copy(path, tmp_path / "copy"), build / path.parent.name / path.name)
+
+    put(old)
+    node = begin(build=str(build))
+    for version, source in enumerate((Path(build_dir()), old)):
+        with node.client() as client:
+            client.ok("EAPPEND", "tea", "Brewed", "EXPECTED_VERSION", version - 1 if version else "empty")
+        put(source)
+        os.kill(node.pid, signal.SIGUSR2)
+        wait_for("the next start", lambda wanted=version + 2: starts(node) == wanted)
+        assert {inode for _, inode in running_files(node)} <= {path.stat().st_ino for path in build.glob("*/*")}
+    with node.client() as client:
+        assert client.ok("XLEN", "tea") == 2
 
 
 @pytest.mark.slow
