@@ -35,7 +35,7 @@ bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struc
     if (request->tag == TAG_position_req)
         return ask_position(node, token, answer);
     if (request->tag == TAG_restart_req &&
-        span_equal(request->u.restart_req.kind, span_str("supervisor")))
+        span_equal(request->u.restart_req.kind, span_str("reload")))
         return reload_answer(node, token, answer);
     const bool is_archived = request->tag == TAG_archive_req;
     if (is_archived && request->u.archive_req.next_generation != 0) {

@@ -61,8 +61,7 @@ int operate_reload(const struct options *options)
 {
     struct config config;
     struct control_client *client;
-    const struct msg request = {.tag = TAG_restart_req,
-                                .u.restart_req.kind = span_str("supervisor")};
+    const struct msg request = {.tag = TAG_restart_req, .u.restart_req.kind = span_str("reload")};
     struct msg answer;
     if (!operate_open(options, &config, &client))
         return EXIT_FAILURE;
