@@ -16,6 +16,8 @@
 #define CONTROL_SPLIT_MS_MAX 30000U
 /* The supervisor kills the trial of a reload after this time. */
 #define CONTROL_TRIAL_MS_MAX 30000U
+/* A command that gets this refusal gains nothing by asking again. */
+#define CONTROL_WAITS_TO_JOIN "this node is empty, and waits to join the cluster of network.peers"
 
 struct control;
 

@@ -155,7 +155,7 @@ static bool save_meta(struct node *node)
 const char *empty_node_waits_for(const struct node *node)
 {
     if (node->joins)
-        return "this node is empty, and waits to join the cluster of network.peers";
+        return CONTROL_WAITS_TO_JOIN;
     if (node->archive.advice.len > 0)
         return (const char *)node->archive.advice.ptr;
     if (node->archive.prefix == ARCHIVE_PREFIX_USED)

@@ -236,7 +236,7 @@ static bool follow(struct watch *watch)
     return outcome == OUTCOME_SERVING;
 }
 
-/* NULL: the node has been silent for too long, and stderr has said so. */
+/* NULL: the node has been silent for too long or has no cluster, and stderr has said so. */
 static json_t *poll_status(struct watch *watch)
 {
     for (const uint64_t until_ms = clock_monotonic_ms() + SILENT_MS_MAX;
@@ -246,6 +246,10 @@ static json_t *poll_status(struct watch *watch)
         if (control_client_try(watch->client, &(struct msg){.tag = TAG_cluster_req}, &answer,
                                &refusal))
             return cluster_json(&answer.u.cluster_reply);
+        if (span_equal(refusal, span_str(CONTROL_WAITS_TO_JOIN))) {
+            fprintf(stderr, "sierradb: " CONTROL_WAITS_TO_JOIN "\n");
+            return NULL;
+        }
         (void)control_client_redial(watch->client);
     }
     fprintf(stderr, "sierradb: the node doesn't answer: see `sierradb status`\n");
