@@ -235,6 +235,16 @@ def test_a_bucket_that_is_away(start: Callable[..., Node], tmp_path: Path) -> No
             assert len(new.pending()) == 20
 
 
+def fill(client: Client, path: Path) -> bool:
+    """Appends until even the smallest event is refused. That is final only if the file was already at its limit,
+    because a bucket whose disk is full asks for more space only now and then."""
+    is_at_limit = path.stat().st_size == 2 << 20
+    for size in 60000, 2000, 1:
+        while not isinstance(client.cmd("XADD", "filler", "*", "a", os.urandom(size)), Error):
+            pass
+    return is_at_limit
+
+
 def test_a_full_disk(start: Callable[..., Node], tmp_path: Path) -> None:
     """A limit of 2 MiB per file fills the disk. A change that can't be stored is refused, and confirmed ones stay."""
     build = wrapped_build(build_dir(), str(tmp_path / "build"), 'trap "" XFSZ\nulimit -f 4096\nexec "$REAL" "$@"\n')
@@ -243,9 +253,8 @@ def test_a_full_disk(start: Callable[..., Node], tmp_path: Path) -> None:
             client.pipeline([("XADD", "jobs", "*", "a", "b")] * 500)
             group = Group(client, "jobs").create()
             held = {id for id, _ in group.read("c", "COUNT", 250)}
-            for size in 60000, 2000, 1:
-                while not isinstance(client.cmd("XADD", "filler", "*", "a", os.urandom(size)), Error):
-                    pass
+            (path,) = Path(node.dir).glob("buckets/*/segments/0*/data.evts")
+            wait_for("no space is left", lambda: fill(client, path))
             for id in sorted(held):
                 if isinstance(reply := client.cmd("XACK", "jobs", "g", id), Error):
                     break
