@@ -210,7 +210,7 @@ void client_free(struct client *client)
     resp_reader_free(client->reader);
     session_release(&client->session);
     transaction_end(&client->transaction);
-    buf_release(&client->chain.by_bucket);
+    free(client->chain);
     buf_release(&client->replies.out);
     user_release(client->account);
     free(client);

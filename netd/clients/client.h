@@ -16,14 +16,6 @@
 
 struct clients;
 
-/* A connection's latest chain of appends: netd/commands/chain.h. */
-struct chain {
-    uint64_t id;          /* as the client has named it */
-    uint64_t links;       /* that were sent to buckets */
-    struct uuid token;    /* its name for the buckets, which no other chain has */
-    struct buf by_bucket; /* those links, as a uint64_t for each bucket */
-};
-
 struct client {
     struct client *prev, *next; /* of all clients */
     struct client *dirty_next, *stalled_next;
@@ -58,7 +50,7 @@ struct client {
     int proto;
     bool proto_chosen; /* by HELLO, or by the configuration */
     struct transaction transaction;
-    struct chain chain;
+    struct chain *chain; /* its latest chain of appends (netd/commands/chain.h); NULL: none */
     bool own_machine; /* it runs on this node's machine */
     bool on_trial;    /* all places are taken: it may stay if it is the operator */
     TAILQ_ENTRY(client) by_trial;

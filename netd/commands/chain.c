@@ -1,34 +1,44 @@
 /* Keeps a connection's chain of appends (chain.h). */
 #include "netd/commands/chain.h"
 
+#include <stdlib.h>
+
+#include "common/assert.h"
+
+struct chain {
+    uint64_t id;          /* as the client has named it */
+    uint64_t links;       /* that were sent to buckets */
+    struct uuid token;    /* its name for the buckets, which no other chain has */
+    uint64_t by_bucket[]; /* those links, for each bucket */
+};
+
 static const char skipped[] = "an earlier append of this chain isn't known to be stored";
 
 enum handled chain_take(struct request *request, const struct chain_link *link, struct buf *error)
 {
     struct client *client = request->replies->client;
-    struct chain *chain = &client->chain;
     if (client->transaction.open) {
         buf_printf(error, "CHAIN is for pipelines, and a transaction is atomic: leave it out");
         return HANDLED_FAILED;
     }
-    if (link->chain != chain->id) {
-        chain->id = link->chain;
-        chain->links = 0;
+    if (client->chain == NULL || link->chain != client->chain->id) {
+        const size_t buckets = request->services->config->bucket.count;
+        free(client->chain);
+        client->chain = calloc(1, sizeof *client->chain + (buckets * sizeof(uint64_t)));
+        ASSERT(client->chain != NULL);
+        client->chain->id = link->chain;
     }
-    request->append.is_link = link->number == chain->links;
+    request->append.is_link = link->number == client->chain->links;
     return request->append.is_link ? HANDLED_LATER : command_refuse(request, "SKIPPED", skipped);
 }
 
 struct span chain_send(struct request *request, uint32_t bucket)
 {
     struct services *services = request->services;
-    struct chain *chain = &request->replies->client->chain;
-    if (chain->links++ == 0) {
+    struct chain *chain = request->replies->client->chain;
+    if (chain->links++ == 0)
         chain->token = uuid_random(services_random(services, sizeof chain->token));
-        chain->by_bucket.len = 0;
-        buf_append_zeros(&chain->by_bucket, services->config->bucket.count * sizeof(uint64_t));
-    }
-    uint64_t *sent = BUF_ITEMS(uint64_t, &chain->by_bucket) + bucket;
+    uint64_t *sent = &chain->by_bucket[bucket];
     rec_pack_guard(
         &request->note,
         &(struct rec_guard){.kind = GUARD_CHAIN, .length = (*sent)++, .event_id = chain->token});
