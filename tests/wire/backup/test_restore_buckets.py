@@ -375,9 +375,10 @@ def test_no_node_starts_on_an_interrupted_restore(start: Start, large: tuple[Nod
     old, path = large
     node = start(old.config | {"bucket.count": 16}, wait=None)
     words = [node.binary, "restore", path, "--buckets", "16", "-d", node.dir]
-    # A limit on file sizes kills the restore within its first segments, however fast the machine is.
-    killed = subprocess.run(["prlimit", "--fsize=100000", "--core=0", *words], env=node.environment(), check=False)
-    assert killed.returncode == -signal.SIGXFSZ and list(Path(node.dir).rglob("data.evts"))
+    # The tenth write of a thread kills the restore within its first segments, however fast the machine is.
+    strace = ["strace", "-f", "-o", os.devnull, "-e", "inject=pwrite64,pwritev2:signal=KILL:when=10"]
+    killed = subprocess.run([*strace, *words], env=node.environment(), check=False)
+    assert killed.returncode == -signal.SIGKILL and list(Path(node.dir).rglob("data.evts"))
     with pytest.raises(StartError, match="restore"):
         node.start()
     assert "restored 12000 events" in node.cli(*words[1:]).stdout
