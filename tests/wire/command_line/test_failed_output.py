@@ -17,6 +17,7 @@ import pytest
 from shared.backups import backup, restore
 from shared.group_commands import parked_group
 from support.archive import wait_archived
+from support.cluster import waited
 from support.command_line import operate
 from support.groups import Group
 from support.node import ROOT, Node, Start, wait_for
@@ -90,6 +91,7 @@ def test_every_command_fails_on_a_full_disk(start: Start, next_port: Callable[[]
     facts = {"folder": tmp_path, "dir": node.dir, "backup": path, "parked": parked}
     for name, arguments in [("verify", "{folder}/vault/initial"), *COMMANDS.items()]:
         line = f"{name} {form} {arguments.format(**facts)}"
+        waited(node)  # The command before may have restarted the buckets.
         code, said = run_into(full, empty if name == "archive restore" else node, line,
                               tmp_path / "restored" if name == "restore" else None)
         if name == "transactions":  # Without a held key, it has no output.
