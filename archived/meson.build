@@ -13,7 +13,7 @@ archive_formats_lib = static_library('archive_formats',
   link_with: [archive_core_lib, bucket_core_lib, common_lib])
 archived = executable('sierradb-archived', 'main.c',
   'ship/bucket.c', 'ship/cache.c', 'ship/daemon.c', 'ship/fetch.c', 'ship/key_files.c', 'ship/local.c',
-  'ship/peer_reader.c', 'ship/recorder.c', 'ship/workers.c',
+  'ship/lookout.c', 'ship/peer_reader.c', 'ship/recorder.c', 'ship/workers.c',
   'storage/http.c', 'storage/members.c', 'storage/provider.c', 'storage/renewal.c',
   'storage/s3.c', 'storage/storage.c',
   'tools/archive.c', 'tools/check.c', 'tools/fetcher.c', 'tools/forks.c', 'tools/generations.c',

@@ -1,8 +1,8 @@
 /* The main thread of archived beside a running node. It carries out the actions of the rounds
  * (archived/core/rounds.c), which are mostly requests to the supervisor for the buckets' commit
  * points, the store's position or the cluster's state. Its reports carry what the other threads
- * have found: the workers that upload, the peer reader that checks another node's object, and the
- * recorder of the cluster's members.
+ * have found: the workers that upload, the peer reader that checks another node's object, the
+ * recorder of the cluster's members, and the lookout for other generations.
  *
  * The rounds share the dispatch, the workers' mailboxes, with the workers. So each call of the
  * rounds is made under the workers' lock, and no request is.
@@ -26,6 +26,7 @@
 
 #include "archived/core/rounds.h"
 #include "archived/ship/key_files.h"
+#include "archived/ship/lookout.h"
 #include "archived/ship/peer_reader.h"
 #include "archived/ship/recorder.h"
 #include "archived/ship/workers.h"
@@ -38,16 +39,6 @@
 #define REPORT_MS_MIN  50
 #define LOG_AGAIN_MS   60000U
 #define PROBE_REPORT_S 5
-/* A minute, in the units of shipper_unit_ms at the default interval. */
-#define LEFTOVER_UNITS 12U
-
-/* The search for a generation that a split has left behind. Only bucket 0's leader makes it. */
-struct leftover {
-    struct storage *storage; /* during a listing */
-    uint64_t plan;           /* the supervisor's ended_plan; 0: no search */
-    uint64_t own, found;     /* the store's generation; 1 + the oldest other one, or 0 */
-    int64_t due_ms;
-};
 
 struct daemon {
     struct access *access;
@@ -57,10 +48,10 @@ struct daemon {
     struct workers *workers;
     struct peer_reader *peer_reader;
     struct recorder *recorder;
+    struct lookout *lookout;
     struct buf members; /* the archive_members that an empty node has found */
     int wake_fd, signal_fd;
     struct rounds rounds;
-    struct leftover leftover;
     bool can_ship;                  /* The key is read, and any predecessor is named. */
     char error[STORAGE_ERROR_SIZE]; /* the last error of this thread */
     bool is_key_chosen;             /* see key_files_choose */
@@ -91,11 +82,12 @@ static void begin_round(struct daemon *daemon);
 static bool choose_key(struct daemon *daemon);
 static bool name_predecessor(struct daemon *daemon);
 static void tell_recorder(struct daemon *daemon, struct span members);
-static void find_leftover(struct daemon *daemon);
+static void turn_lookout(struct daemon *daemon);
 static void probe_prefix(struct daemon *daemon);
 static void run_listing(struct daemon *daemon, void *(*list)(void *), void *ctx);
 static void wait_until(struct daemon *daemon, int64_t until_ms);
 static bool ask(struct daemon *daemon, enum msg_tag tag, struct msg *ret_answer);
+static struct shipper_report collect_reports(struct daemon *daemon, struct buf *buckets);
 static struct msg report(struct daemon *daemon, bool wants_points);
 static void log_trouble(struct daemon *daemon, const char *error, struct span buckets);
 static void log_damage(struct daemon *daemon);
@@ -139,6 +131,7 @@ int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t st
     daemon.workers = workers_new(access, cluster_id, daemon.wake_fd);
     daemon.peer_reader = peer_reader_new(access);
     daemon.recorder = recorder_new(access);
+    daemon.lookout = lookout_new(access, log, daemon.wake_fd);
     const struct rounds_config rounds_config = {.bucket_count = config->bucket.count,
                                                 .interval_ms = config->archive.interval_ms,
                                                 .election_timeout_ms =
@@ -189,9 +182,8 @@ static void carry_out(struct daemon *daemon, enum round_action action)
         if (daemon->is_key_chosen)
             peer_reader_on_reply(daemon->peer_reader, &answer.u.archive_reply);
         tell_recorder(daemon, answer.u.archive_reply.members);
-        if (answer.u.archive_reply.ended_plan != daemon->leftover.plan)
-            daemon->leftover = (struct leftover){.plan = answer.u.archive_reply.ended_plan,
-                                                 .own = answer.u.archive_reply.generation};
+        lookout_on_reply(daemon->lookout, &answer.u.archive_reply);
+        turn_lookout(daemon);
         rounds_on_points(lock_rounds(daemon), &answer.u.archive_reply, now_ms());
         break;
     case ROUND_ASK_POSITION:
@@ -231,7 +223,6 @@ static void begin_round(struct daemon *daemon)
         if (advice != daemon->key_advice && advice[0] != '\0')
             log_warn(daemon->log, "archive.key_misread", "help=\"%s\"", advice);
         daemon->key_advice = advice;
-        find_leftover(daemon);
     }
     rounds_on_begun(lock_rounds(daemon), daemon->can_ship, now_ms());
     workers_unlock(daemon->workers);
@@ -280,36 +271,12 @@ static void tell_recorder(struct daemon *daemon, struct span members)
     recorder_tell(daemon->recorder, ships ? members : (struct span){0});
 }
 
-static void *run_leftover_search(void *ctx)
+static void turn_lookout(struct daemon *daemon)
 {
-    struct leftover *leftover = ctx;
-    struct buf list = {0};
-    if (storage_read_generations(leftover->storage, &list) == ERR_OK) {
-        const uint64_t *all = BUF_ITEMS(uint64_t, &list);
-        const size_t count = BUF_COUNT(uint64_t, &list);
-        const size_t first = count > 0 && all[0] == leftover->own;
-        /* A generation after the plan's belongs to a restored store. */
-        leftover->found = first < count && all[first] <= leftover->plan ? all[first] + 1 : 0;
-        leftover->due_ms = leftover->found == 0 ? INT64_MAX : leftover->due_ms;
-    }
-    buf_release(&list);
-    return NULL;
-}
-
-/* The listings go on until the operator has removed the generation. */
-static void find_leftover(struct daemon *daemon)
-{
-    struct leftover *leftover = &daemon->leftover;
-    const uint64_t unit_ms = shipper_unit_ms(daemon->access->config->archive.interval_ms);
-    if (leftover->plan == 0 || now_ms() < leftover->due_ms ||
-        daemon->rounds.stop.phase != STOP_NOT_ASKED)
-        return;
-    leftover->due_ms = now_ms() + (int64_t)(LEFTOVER_UNITS * unit_ms);
-    struct leftover search = *leftover; /* Reports read the original meanwhile. */
-    search.storage = storage_open(daemon->access);
-    run_listing(daemon, run_leftover_search, &search);
-    storage_close(search.storage);
-    *leftover = search;
+    struct buf ignored = {0};
+    if (daemon->can_ship && daemon->plan == NULL && daemon->rounds.stop.phase == STOP_NOT_ASKED)
+        lookout_turn(daemon->lookout, collect_reports(daemon, &ignored).stored_bytes);
+    buf_release(&ignored);
 }
 
 static void *run_probe(void *ctx)
@@ -430,8 +397,8 @@ static void pack_checks(struct daemon *daemon, const struct peer_check *peer, st
 {
     struct rec_archive_checks checks = {.peer_error = span_str(peer->error),
                                         .is_split = peer->is_split,
-                                        .key_advice = span_str(daemon->key_advice),
-                                        .left_generation = daemon->leftover.found};
+                                        .key_advice = span_str(daemon->key_advice)};
+    lookout_get(daemon->lookout, &checks);
     char sample[OBJECT_NAME_SIZE];
     int64_t scrubbed_ms = INT64_MAX;
     const struct dispatch *dispatch = workers_lock(daemon->workers);

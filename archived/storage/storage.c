@@ -227,12 +227,19 @@ static int compare_u64(const void *one, const void *other)
 
 enum err storage_read_generations(struct storage *storage, struct buf *generations)
 {
+    return storage_read_other_generations(storage, GENERATION_NONE, generations);
+}
+
+enum err storage_read_other_generations(struct storage *storage, uint64_t own,
+                                        struct buf *generations)
+{
     enum err err = storage_list(storage, "", on_generation, generations);
     uint64_t *all = BUF_ITEMS(uint64_t, generations);
     size_t kept = 0;
     for (size_t i = 0; i < BUF_COUNT(uint64_t, generations) && err == ERR_OK; i++) {
         bool has = false;
-        err = has_objects(storage, all[i], &has);
+        if (all[i] != own)
+            err = has_objects(storage, all[i], &has);
         if (has)
             all[kept++] = all[i];
     }

@@ -96,6 +96,9 @@ enum err storage_write_predecessor(struct storage *storage, uint64_t generation,
 /* Replaces *generations by those (uint64_t) that have an object or name a predecessor, the oldest
  * first. */
 enum err storage_read_generations(struct storage *storage, struct buf *generations) MUST_CHECK;
+/* The same without `own`, which then costs no request. */
+enum err storage_read_other_generations(struct storage *storage, uint64_t own,
+                                        struct buf *generations) MUST_CHECK;
 
 /* Sets storage->error, and returns `err`. */
 enum err storage_fail(struct storage *storage, enum err err, const char *format, ...)
