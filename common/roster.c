@@ -30,11 +30,13 @@ void roster_release(struct roster *roster)
 void roster_add_birth(struct roster *roster, const struct config *config, uint64_t format)
 {
     const struct config_peers *peers = &config->network.peers;
+    /* A node that has replaced node 0 has another node's address as its one peer. */
+    const bool is_replacement = config->node.count == 1 && !config->cluster.bootstrap;
     roster->is_even |= format >= DATA_FORMAT_EVEN;
     for (uint32_t node = 0; node < config->node.count; node++) {
         struct roster_entry entry = {.listed = true};
         struct buf address = {0};
-        if (node < peers->count)
+        if (node < peers->count && !is_replacement)
             config_print_peer(&peers->list[node], &address);
         else if (node == config->node.index && config->node.count == 1 &&
                  !address_is_any(config->network.cluster_address))

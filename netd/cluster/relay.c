@@ -77,7 +77,7 @@ enum err cluster_new(const struct cluster_config *config, struct cluster **ret_c
         cluster->newness = NEWNESS_POSSIBLE;
         peers_set_new(cluster->peers, true);
     }
-    if (c->node.count > 1 && c->node.index < c->network.peers.count)
+    if (c->node.count > 1 && c->network.peers.count > 1 && c->node.index < c->network.peers.count)
         config_print_peer(&c->network.peers.list[cluster->self], &cluster->self_name);
     if (cluster_is_listed(cluster))
         moves_on_roster(cluster);
