@@ -250,7 +250,8 @@ static const char *find_obstacle(const struct msg_cluster_reply *cluster,
             return "has other settings, or was restored: see `sierradb cluster status`";
         if (!node.self && !node.alive)
             return "doesn't answer, and may still have data. Start all nodes of network.peers, "
-                   "or name those that are lost for good in --lost";
+                   "each with that whole list, also one that has replaced another. "
+                   "Or name those that are lost for good in --lost";
         if (!node.self && !archive_note_of(node.note).is_empty)
             return "has data, which may be newer than the backup. Rescue it "
                    "(docs/operate/backup.md#disasters), or start it with an empty data "

@@ -16,6 +16,10 @@
  * 2. Nobody with another secret answers at a member's address. Removed members without a vote, and
  *    those of earlier generations, are *former* ones: their addresses may have other uses by now.
  * 3. The node's own archive hasn't changed for three intervals, nor during the download.
+ * 4. If the cluster began with several nodes, and one of them waits, this node isn't a single one.
+ *
+ * A single node listens for no members, and writes nothing while it is idle. So the restore only
+ * warns of it, and that node reports the new generation (archived/ship/lookout.h).
  *
  * Any other restore makes a copy, such as a staging system, whose source may go on running.
  *
@@ -80,6 +84,7 @@ static bool call_roll(struct check *check);
 static bool judge_answers(struct check *check);
 static unsigned name_missing(const struct check *check, struct buf *nodes);
 static bool choose_awaited(struct check *check);
+static bool check_peers_are_named(const struct check *check);
 static bool check_quiet(struct check *check, struct buf *surveys, uint64_t generation);
 
 bool members_check(struct source_members *members, const struct member *node, struct config *config,
@@ -91,15 +96,21 @@ bool members_check(struct source_members *members, const struct member *node, st
     const bool is_own = is_own_archive(&check, &generation);
     members->replaces = is_own || node->is_waiting || node->has_lost;
     /* The operator may have turned to a backup because the node's archive is out of reach. */
-    const bool has_surveys =
-        (is_own || node->is_waiting) && survey(&check, node->url, generation, true, &surveys);
-    if (node->is_waiting && !is_own && !has_surveys)
+    const bool has_archive = is_own || (node->is_waiting && node->url[0] != '\0');
+    const bool has_surveys = has_archive && survey(&check, node->url, generation, true, &surveys);
+    if (has_archive && !is_own && !has_surveys)
         fprintf(stderr, "sierradb: warning: it is unknown whether a store still writes to %s\n",
                 node->url);
     take_surveys(&check, buf_span(&surveys));
     const bool is_safe = (is_own ? has_surveys : find_members(&check, sources, count)) &&
-                         check_members(&check) &&
+                         check_members(&check) && check_peers_are_named(&check) &&
                          (!has_surveys || check_quiet(&check, &surveys, generation));
+    if (is_safe && !members->is_checked && check.present.len == 0 && check.node_count <= 1)
+        fprintf(stderr, "sierradb: warning: it is unknown whether the source's store still runs: "
+                        "a single node can't be asked. Make sure that it is stopped for good, or "
+                        "let no client write to both. Two stores would acknowledge the same "
+                        "versions.\n");
+    members->is_checked = true;
     buf_release(&surveys);
     buf_release(&check.addresses);
     buf_release(&check.present);
@@ -389,6 +400,29 @@ static bool choose_awaited(struct check *check)
             "sierradb: the store is a cluster, but this node can't listen for its other members: "
             "%.*s",
             (int)check->hindrance.len, (char *)check->hindrance.ptr);
+    return false;
+}
+
+/* Rule 4. A node that has replaced node 0 has one peer, and so the settings of a single node. */
+static bool check_peers_are_named(const struct check *check)
+{
+    bool strands = false;
+    for (uint32_t node = 0; node < NODE_COUNT_MAX; node++)
+        strands |= check->is_needed[node] && check->is_empty[node] && !check->node->lost[node];
+    if (!strands || check->node->node_count > 1 || check->node_count <= 1)
+        return true;
+    fprintf(stderr,
+            "sierradb: the cluster began with %lu nodes, but this node has the settings of a "
+            "single one, which the waiting members could never rejoin. Start the nodes 0 to %lu "
+            "with all their addresses in network.peers, and run this command again. They were "
+            "last at:\n  --peers ",
+            check->node_count, check->node_count - 1);
+    for (uint32_t node = 0; node < check->node_count; node++) {
+        const struct roster_entry *entry = roster_find(&check->list, node);
+        fprintf(stderr, "%s%s", node > 0 ? "," : "",
+                entry != NULL && entry->address[0] != '\0' ? entry->address : "HOST:PORT");
+    }
+    fprintf(stderr, "\nTo restore a single node instead, name all others in --lost.\n");
     return false;
 }
 

@@ -10,7 +10,7 @@
 struct source_members {
     const char *url;             /* the source's archive; NULL: the source consists of backups */
     bool voters[NODE_COUNT_MAX]; /* the nodes with a vote at the end of some log */
-    bool has_fingerprint;
+    bool is_checked, has_fingerprint;
     uint64_t fingerprint; /* the objects in the node's own archive, at the first check */
     /* The results of the last check. */
     bool replaces;         /* the restored store takes the source's place; otherwise it is a copy */

@@ -24,8 +24,11 @@ bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struc
     struct node *node = ctx;
     const bool needs_cluster = request->tag == TAG_cluster_req || request->tag == TAG_change_req ||
                                request->tag == TAG_reload_req;
+    static const char no_restore[] =
+        CONTROL_WAITS_TO_JOIN ". Restore on a node that the cluster began with. Each of those "
+                              "needs all of them in network.peers";
     if (needs_cluster && node->joins) {
-        control_refuse(answer, empty_node_waits_for(node));
+        control_refuse(answer, request->tag == TAG_reload_req ? no_restore : CONTROL_WAITS_TO_JOIN);
         return true;
     }
     if (request->tag == TAG_cluster_req)
