@@ -109,6 +109,8 @@ static void link_message(void *ctx, struct link *link, const struct msg *msg)
 {
     (void)link;
     struct bucket_link *l = ctx;
+    if (msg->tag == TAG_split_step && l->daemon->watch.is_staged)
+        watch_check(&l->daemon->watch); /* No fence may be closed with a broken log. */
     if (msg->tag == TAG_relay)
         relay_on_message(&l->daemon->relay, &msg->u.relay);
     else
@@ -290,7 +292,7 @@ int main(int argc, char **argv)
         &d->env, &d->loop, disk, &d->log,
         &(struct env_posix_links){
             .ctx = d, .outbox = find_outbox, .peer = find_peer, .on_missing = on_missing},
-                   (unsigned)d->config.threads.read, (unsigned)d->config.threads.write);
+        (unsigned)d->config.threads.read, (unsigned)d->config.threads.write);
     d->bucket = bucket_new(&config, &d->env.env);
     /* Recovery blocks the loop; the supervisor must have heard of us before. */
     while (!child_is_up(d->child))
@@ -357,7 +359,8 @@ static void open_bucket(struct daemon *d)
     d->watch = (struct watch){.env = &d->env,
                               .bucket = d->bucket,
                               .child = d->child,
-                              .dir = layout_bucket(d->config.dir, d->args.index)};
+                              .dir = layout_bucket(d->config.dir, d->args.index),
+                              .is_staged = d->plan.children > 0};
     child_ready(d->child, recovery_us);
 }
 
@@ -402,8 +405,7 @@ static void end_turn(void *ctx)
         tell_log_begun(d);
     if (!d->stopping && d->is_merging != bucket_is_merging(d->bucket)) {
         d->is_merging = !d->is_merging;
-        msg_pack_merging(child_outbox(d->child),
-                         &(struct msg_merging){.is_active = d->is_merging});
+        msg_pack_merging(child_outbox(d->child), &(struct msg_merging){.is_active = d->is_merging});
     }
     if (bucket_is_released(d->bucket)) {
         child_released(d->child);

@@ -15,12 +15,15 @@
 #include "common/assert.h"
 
 #define INTERVAL_NS (100 * NS_PER_MS)
+/* A staged replica waits this much longer for each segment that it checks. */
+#define SEGMENT_NS (NS_PER_MS / 5)
 /* The supervisor kills a process that has given up. This limit is for one that is too busy. */
 #define KILL_WAIT_S 10U
 
 static void check_work(uv_work_t *work);
 static void check_done(uv_work_t *work, int status);
 static bool is_displaced(const struct watch *watch, int fd, const struct end_record *end);
+static bool is_broken(const struct watch *watch, uint64_t sealed);
 
 void watch_begin_check(struct watch *watch)
 {
@@ -74,7 +77,8 @@ static void check_done(uv_work_t *work, int status)
 {
     (void)status;
     struct watch *watch = work->data;
-    watch->due_ns = watch->is_suspect ? 0 : uv_hrtime() + INTERVAL_NS;
+    const uint64_t sealed = watch->is_staged ? watch->end.segment : 0;
+    watch->due_ns = watch->is_suspect ? 0 : uv_hrtime() + INTERVAL_NS + (sealed * SEGMENT_NS);
     if (watch->is_suspect)
         watch_check(watch);
 }
@@ -85,10 +89,30 @@ static bool is_displaced(const struct watch *watch, int fd, const struct end_rec
     char name[48];
     struct stat named;
     struct stat opened;
+    for (uint64_t sealed = 0; watch->is_staged && sealed < end->segment; sealed++) {
+        if (is_broken(watch, sealed))
+            return true;
+    }
     wal_data_path(end->segment, false, name);
     if (stat(layout_path(watch->dir.text, name).text, &named) != 0)
         return errno == ENOENT || errno == ENOTDIR;
     return fstat(fd, &opened) == 0 &&
            (opened.st_dev != named.st_dev || opened.st_ino != named.st_ino ||
             (uint64_t)opened.st_size < end->allocated);
+}
+
+/* An intact sealed segment ends with a footer that names its own place. */
+static bool is_broken(const struct watch *watch, uint64_t sealed)
+{
+    char name[48];
+    struct stat file;
+    struct segment_footer footer;
+    wal_data_path(sealed, false, name);
+    const int fd = open(layout_path(watch->dir.text, name).text, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return errno != EMFILE && errno != ENFILE && errno != ENOMEM;
+    const off_t at = fstat(fd, &file) == 0 ? file.st_size - (off_t)sizeof footer : -1;
+    const bool is_read = pread(fd, &footer, sizeof footer, at) == (ssize_t)sizeof footer;
+    close(fd);
+    return !is_read || footer.magic != FOOTER_MAGIC || footer.data_end != (uint64_t)at;
 }

@@ -4,7 +4,10 @@
  *
  * The process then *gives up*: it acknowledges nothing more, and tells the supervisor how far its
  * log was durable. The sandbox keeps it from reaching the new files, so the supervisor records that
- * end in them (supervisor/node/log_end.h), and replaces the process. */
+ * end in them (supervisor/node/log_end.h), and replaces the process.
+ *
+ * A split's staged replica also gives up if a sealed segment is missing or cut. Nobody reads those
+ * before the switch, and the supervisor then has the plan cancelled. */
 #pragma once
 
 #include "bucketd/core/bucket.h"
@@ -14,11 +17,12 @@
 #include "proto/child.h"
 
 struct watch {
-    /* The owner sets these four, once the bucket is open. */
+    /* The owner sets these five, once the bucket is open. */
     struct env_posix *env;
     const struct bucket *bucket;
     struct child *child;
     struct layout_path dir; /* the bucket's directory */
+    bool is_staged;
 
     uint64_t due_ns; /* of the next check */
     /* The check that runs in a thread of the pool. */

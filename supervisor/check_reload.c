@@ -3,37 +3,37 @@
  * its own ports count as free. */
 #include "supervisor/check_reload.h"
 
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/layout.h"
 #include "common/resources.h"
-#include "proto/client/control.h"
 #include "supervisor/node/allowance.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/launch.h"
 #include "supervisor/node/password.h"
 
-static enum err check_settings(struct config *config, const char *running_dir, struct buf *error);
+static enum err check_dirs(const struct config *config, const char *dir, const char *run_dir,
+                           struct buf *error);
+static bool is_same_file(const char *path, const char *other);
+static enum err check_settings(struct config *config, struct buf *error);
 static enum err check_program(const struct config *config, enum program_kind kind,
                               struct buf *error);
-static bool has_this_version(char *path);
 
 bool check_reload(struct config *config)
 {
     /* NOLINTBEGIN(concurrency-mt-unsafe): there is only one thread */
     const char *running_dir = getenv(RELOAD_DIR);
+    const char *running_run_dir = getenv(RELOAD_RUN_DIR);
     const char *own_ports = getenv(RELOAD_PORTS);
     /* NOLINTEND(concurrency-mt-unsafe) */
-    if (running_dir == NULL || own_ports == NULL)
+    if (running_dir == NULL || running_run_dir == NULL || own_ports == NULL)
         return true;
     struct buf error = {0};
-    enum err err = check_settings(config, running_dir, &error);
+    enum err err = check_dirs(config, running_dir, running_run_dir, &error);
+    if (err == ERR_OK)
+        err = check_settings(config, &error);
     if (err == ERR_OK)
         err = ports_try_new(config, own_ports, &error);
     for (enum program_kind kind = 0; kind < PROGRAM_KINDS && err == ERR_OK; kind++)
@@ -45,19 +45,32 @@ bool check_reload(struct config *config)
 }
 
 /* A misspelt `dir` would begin an empty store behind the same ports. */
-static enum err check_settings(struct config *config, const char *running_dir, struct buf *error)
+static enum err check_dirs(const struct config *config, const char *dir, const char *run_dir,
+                           struct buf *error)
 {
-    struct stat running;
-    struct stat wanted;
-    if (stat(running_dir, &running) != 0 || stat(config->dir, &wanted) != 0 ||
-        running.st_dev != wanted.st_dev || running.st_ino != wanted.st_ino ||
-        access(layout_path(config->run_dir, CONTROL_SOCKET).text, F_OK) != 0) {
-        buf_printf(error,
-                   "dir and run_dir: expected those of the running node, got %s and %s: to change "
-                   "them, stop the node and start it\n",
-                   config->dir, config->run_dir);
-        return ERR_CONFIG;
+    if (!launch_check_dirs(dir, run_dir, error)) {
+        buf_printf(error, "\n");
+        return ERR_IO;
     }
+    if (is_same_file(dir, config->dir) && is_same_file(run_dir, config->run_dir))
+        return ERR_OK;
+    buf_printf(error,
+               "dir and run_dir: expected those of the running node, got %s and %s: to change "
+               "them, stop the node and start it\n",
+               config->dir, config->run_dir);
+    return ERR_CONFIG;
+}
+
+static bool is_same_file(const char *path, const char *other)
+{
+    struct stat a;
+    struct stat b;
+    return stat(path, &a) == 0 && stat(other, &b) == 0 && a.st_dev == b.st_dev &&
+           a.st_ino == b.st_ino;
+}
+
+static enum err check_settings(struct config *config, struct buf *error)
+{
     if (config->bucket.ids_count > 0 && (config_has_others(config) || config_joins(config))) {
         buf_printf(error, "bucket.ids: expected all in a cluster: leave the key out\n");
         return ERR_CONFIG;
@@ -75,8 +88,7 @@ static enum err check_program(const struct config *config, enum program_kind kin
                               struct buf *error)
 {
     struct program program;
-    if ((kind == PROGRAM_WEBD && config->http.address[0] == '\0') ||
-        (kind == PROGRAM_ARCHIVED && config->archive.url[0] == '\0'))
+    if (!launch_needs_program(config, kind))
         return ERR_OK;
     if (launch_find_program(kind, &program) != ERR_OK) {
         if (kind == PROGRAM_WEBD)
@@ -85,31 +97,10 @@ static enum err check_program(const struct config *config, enum program_kind kin
                    launch_program_name(kind));
         return ERR_NOTFOUND;
     }
-    const bool fits = has_this_version(program.path);
+    const bool fits = process_try(program, true, error);
     if (!fits)
-        buf_printf(error, "%s doesn't run, or isn't of version %s: complete the installation\n",
-                   program.path, SIERRADB_VERSION);
+        buf_printf(error, ": complete the installation\n");
     close(program.fd);
     free(program.path);
     return fits ? ERR_OK : ERR_CONFIG;
-}
-
-static bool has_this_version(char *path)
-{
-    char option[] = "--version";
-    char *const args[] = {path, option, NULL};
-    const int fd = memfd_create("sierradb-version", MFD_CLOEXEC);
-    posix_spawn_file_actions_t actions;
-    pid_t pid;
-    struct buf output = {0};
-    posix_spawn_file_actions_init(&actions);
-    if (posix_spawn_file_actions_adddup2(&actions, fd, STDOUT_FILENO) == 0 &&
-        posix_spawn_file_actions_adddup2(&actions, fd, STDERR_FILENO) == 0 &&
-        posix_spawn(&pid, path, &actions, NULL, args, environ) == 0 && waitpid(pid, NULL, 0) == pid)
-        process_read_result(fd, &output);
-    const bool is_same = span_equal(buf_span(&output), span_str(SIERRADB_VERSION "\n"));
-    posix_spawn_file_actions_destroy(&actions);
-    buf_release(&output);
-    close(fd);
-    return is_same;
 }

@@ -117,6 +117,7 @@ struct node_split {
     uint64_t permille, rounds; /* of netd's last report_split */
     uint64_t copied_ms;        /* since when `permille` is 1000; 0: it isn't */
     uint64_t look_ms;          /* when the disk and the removal are examined next */
+    uint64_t execute_ms;       /* when launch_check executes the programs next */
     uint64_t retry_ms;         /* what the disk has refused isn't tried before this time */
 };
 
@@ -335,6 +336,8 @@ uint64_t join_new_directory(void);
 void split_on_plan(struct node *node, const struct msg_split_plan *plan);
 /* The link to a new netd is up, and nothing has been sent on it yet. */
 void split_on_netd(struct node *node);
+/* A staged replica has lost files of its log (bucketd/watch.h). */
+void split_on_log_replaced(struct node *node, uint32_t child);
 /* The node needs a newer report of netd. */
 bool split_wants_cluster(const struct node *node);
 void split_on_cluster(struct node *node, const struct msg_report_reply *report);

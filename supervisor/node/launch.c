@@ -22,7 +22,10 @@
 
 #include "common/assert.h"
 #include "common/config_keys.h"
+#include "common/layout.h"
 #include "common/secret_file.h"
+#include "proto/split.h"
+#include "supervisor/node/datadir.h"
 
 struct handover {
     char installed[PATH_MAX];
@@ -31,6 +34,8 @@ struct handover {
     bool was_ready;
 };
 
+static bool check_program(struct program program, bool is_child, bool executes, struct buf *why);
+static bool check_writable(const char *path, bool may_lack, struct buf *why);
 static void find_installed(struct launch *launch);
 static void list_descriptors(struct buf *fds);
 static void read_handover(struct launch *launch, int fd);
@@ -158,6 +163,44 @@ void launch_restart(const struct launch *launch, const struct config *in_force)
         execv(LAUNCH_RUNNING_PROGRAM, launch->argv);
 }
 
+bool launch_check(const struct launch *launch, const struct config *config, bool executes,
+                  struct buf *why)
+{
+    char path[PATH_MAX] = {0};
+    (void)!readlink(LAUNCH_RUNNING_PROGRAM, path, sizeof path - 1);
+    const struct program own = {path, open(LAUNCH_RUNNING_PROGRAM, O_PATH | O_CLOEXEC)};
+    bool is_fine = launch_check_dirs(config->dir, config->run_dir, why) &&
+                   check_program(own, false, executes, why);
+    close(own.fd);
+    for (enum program_kind kind = 0; kind < PROGRAM_KINDS && is_fine; kind++) {
+        if (launch->programs[kind].path != NULL && launch_needs_program(config, kind))
+            is_fine = check_program(launch->programs[kind], true, executes, why);
+    }
+    return is_fine;
+}
+
+/* A start writes or renames each of these names, if it exists. */
+bool launch_check_dirs(const char *dir, const char *run_dir, struct buf *why)
+{
+    static const char *const names[] = {"lock", "boot", "buckets", SPLIT_DIR_NEXT,
+                                        (SPLIT_DIR_NEXT "/buckets")};
+    bool is_fine = check_writable(dir, false, why);
+    for (unsigned i = 0; i < sizeof names / sizeof *names && is_fine; i++)
+        is_fine = check_writable(layout_path(dir, names[i]).text, true, why);
+    if (is_fine && datadir_make(run_dir, why) != ERR_OK) {
+        why->len--; /* the line's end */
+        return false;
+    }
+    return is_fine && check_writable(run_dir, false, why) &&
+           check_writable(layout_path(run_dir, "lock").text, true, why);
+}
+
+bool launch_needs_program(const struct config *config, enum program_kind kind)
+{
+    return (kind != PROGRAM_WEBD || config->http.address[0] != '\0') &&
+           (kind != PROGRAM_ARCHIVED || config->archive.url[0] != '\0');
+}
+
 enum err launch_find_program(enum program_kind kind, struct program *ret_program)
 {
     char name[32];
@@ -169,6 +212,21 @@ const char *launch_program_name(enum program_kind kind)
 {
     static const char *const names[PROGRAM_KINDS] = {"netd", "bucketd", "webd", "archived"};
     return names[kind];
+}
+
+static bool check_program(struct program program, bool is_child, bool executes, struct buf *why)
+{
+    char path[32];
+    (void)snprintf(path, sizeof path, "/proc/self/fd/%d", program.fd);
+    return (!executes && access(path, X_OK) == 0) || process_try(program, is_child, why);
+}
+
+static bool check_writable(const char *path, bool may_lack, struct buf *why)
+{
+    if (access(path, R_OK | W_OK) == 0 || (may_lack && errno == ENOENT))
+        return true;
+    buf_printf(why, "%s can't be written (%s)", path, strerror(errno));
+    return false;
 }
 
 /* The kernel keeps the path that was given to exec. A path that leads through a descriptor or to

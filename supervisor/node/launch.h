@@ -14,10 +14,11 @@
 #include "supervisor/node/process.h"
 
 #define LAUNCH_RUNNING_PROGRAM "/proc/self/exe"
-/* In the environment of a reload's trial: the running node's data directory, and the numbers of
- * its ports, each between commas. Any version would refuse a name that begins with SIERRADB_. */
-#define RELOAD_DIR   "RELOADING_SIERRADB_DIR"
-#define RELOAD_PORTS "RELOADING_SIERRADB_PORTS"
+/* In the environment of a reload's trial: the running node's directories, and the numbers of its
+ * ports, each between commas. Any version would refuse a name that begins with SIERRADB_. */
+#define RELOAD_DIR     "RELOADING_SIERRADB_DIR"
+#define RELOAD_RUN_DIR "RELOADING_SIERRADB_RUN_DIR"
+#define RELOAD_PORTS   "RELOADING_SIERRADB_PORTS"
 /* Every version prints this when --check-config has passed. */
 #define RELOAD_VALID "# The configuration is valid."
 
@@ -48,6 +49,15 @@ void launch_record(struct launch *launch, const struct config *config);
 /* Executes the running program with a handover. `in_force` supplies the secrets, which the node may
  * have made or read since launch_record. Returns only if the exec fails, with errno set. */
 void launch_restart(const struct launch *launch, const struct config *in_force);
+/* Whether a restart would find its directories writable and its programs able to run. If not, `why`
+ * gets one line without an end. Only `executes` finds faults such as a broken shared library, and
+ * takes some milliseconds for that. */
+bool launch_check(const struct launch *launch, const struct config *config, bool executes,
+                  struct buf *why);
+/* The same for the directories alone. It makes run_dir again if that was deleted. */
+bool launch_check_dirs(const char *dir, const char *run_dir, struct buf *why);
+/* Whether a node with these settings runs that program. */
+bool launch_needs_program(const struct config *config, enum program_kind kind);
 enum err launch_find_program(enum program_kind kind, struct program *ret_program) MUST_CHECK;
 /* Returns "netd" and its like. The program's file is sierradb-NAME. */
 const char *launch_program_name(enum program_kind kind);

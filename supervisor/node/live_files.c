@@ -11,9 +11,6 @@
 #include "netd/tls/certificate.h"
 #include "supervisor/node/process.h"
 
-/* A problem travels in the nodes' gossip. */
-#define PROBLEM_BYTES_MAX 400U
-
 static bool has_changed(struct live_files *files, const struct config *config);
 static int copy_file(const char *path);
 static void close_copies(int copies[static OPENER_COPIES]);
@@ -44,7 +41,7 @@ void live_files_look(struct live_files *files, const struct config *config,
         certificate_check(config, problem) == ERR_OK && check_users(config, problem);
     if (serves)
         (void)check_archive(files, config, problem);
-    problem->len = min_u64(problem->len, PROBLEM_BYTES_MAX);
+    problem->len = min_u64(problem->len, LIVE_FILES_PROBLEM_BYTES_MAX);
     if (has_changed(files, config)) {
         files->seen.len = 0;
     } else if (serves) {

@@ -8,6 +8,9 @@
 
 #include "common/opener.h"
 
+/* A problem travels in the nodes' gossip. */
+#define LIVE_FILES_PROBLEM_BYTES_MAX 400U
+
 struct live_files {
     struct buf seen;    /* the status of each file at the last look */
     struct buf problem; /* names a broken file and the remedy, in one line; empty: none is broken */

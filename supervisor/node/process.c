@@ -3,7 +3,9 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
+#include <spawn.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,6 +22,7 @@
 #define CONFIG_FD 3
 #define ENV_MAX   24
 #define ARGS_MAX  20
+#define TRY_MS    5000
 
 struct process {
     uv_process_t handle;
@@ -273,6 +276,56 @@ enum err process_find_program(const char *name, const char *build_folder,
     }
     *ret_program = (struct program){.path = found, .fd = fd};
     return ERR_OK;
+}
+
+/* Collects the program's output, or the reason why it didn't start. */
+static void run_version(struct program program, char **env, char *output, size_t len_max)
+{
+    int ends[2];
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        snprintf(output, len_max, "%s", strerror(errno));
+        return;
+    }
+    const int fd = dup(program.fd); /* It outlasts the exec, as in process_start. */
+    char *file = format("/proc/self/fd/%d", fd), option[] = "--version";
+    posix_spawn_file_actions_t actions;
+    pid_t pid;
+    posix_spawn_file_actions_init(&actions);
+    posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO);
+    posix_spawn_file_actions_adddup2(&actions, ends[1], STDERR_FILENO);
+    const int error =
+        posix_spawn(&pid, file, &actions, NULL, (char *[]){program.path, option, NULL}, env);
+    posix_spawn_file_actions_destroy(&actions);
+    free(file);
+    close(fd);
+    close(ends[1]);
+    if (error != 0) {
+        snprintf(output, len_max, "%s", strerror(error));
+    } else {
+        struct pollfd wanted = {.fd = ends[0], .events = POLLIN};
+        for (ssize_t len = 0, more = 1; more > 0; len += more) {
+            const int ready = (int)TEMP_FAILURE_RETRY(poll(&wanted, 1, TRY_MS));
+            more = ready > 0 ? read(ends[0], output + len, len_max - (size_t)len) : 0;
+        }
+        kill(pid, SIGKILL);
+        TEMP_FAILURE_RETRY(waitpid(pid, NULL, 0));
+    }
+    close(ends[0]);
+}
+
+bool process_try(struct program program, bool is_child, struct buf *why)
+{
+    char *env[ENV_MAX] = {0}, output[1024] = {0};
+    make_env(&(struct process_spec){0}, env);
+    run_version(program, is_child ? env : environ, output, sizeof output - 1);
+    for (unsigned i = 0; env[i] != NULL; i++)
+        free(env[i]);
+    if (strstr(output, SIERRADB_VERSION "\n") != NULL)
+        return true;
+    output[strcspn(output, "\"\n")] = '\0';
+    buf_printf(why, "%s doesn't run, or isn't of version %s (%.200s)", program.path,
+               SIERRADB_VERSION, output[0] != '\0' ? output : "it prints nothing");
+    return false;
 }
 
 /* proxy: in place of archive.proxy, the one secret that isn't netd's. */

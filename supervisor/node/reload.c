@@ -35,8 +35,10 @@ void reload_ask(struct node *node)
 
 bool reload_answer(struct node *node, uint64_t token, struct buf *answer)
 {
+    if (node->reloads) /* The exec closes the connection, and the command asks again. */
+        return false;
     if (node->stop_ms != 0 || node->reload.token != 0) {
-        control_refuse(answer, node->stop_ms != 0 ? "the node is stopping or restarting"
+        control_refuse(answer, node->stop_ms != 0 ? "the node is stopping"
                                                   : "another reload is being checked");
         return true;
     }
@@ -96,8 +98,10 @@ static int spawn_trial(struct node *node)
     const bool has_peers = config_has_others(config) || node->joins;
     char option[] = "--check-config";
     char dir[PATH_MAX + 16];
+    char run_dir[PATH_MAX + 32];
     char ports[64];
     (void)snprintf(dir, sizeof dir, RELOAD_DIR "=%s", config->dir);
+    (void)snprintf(run_dir, sizeof run_dir, RELOAD_RUN_DIR "=%s", config->run_dir);
     (void)snprintf(ports, sizeof ports, RELOAD_PORTS "=,%u,%u,%u,%u,",
                    address_port(config->network.client_address),
                    sentinel[0] != '\0' ? address_port(sentinel) : 0,
@@ -112,6 +116,7 @@ static int spawn_trial(struct node *node)
     for (char **arg = node->launch.argv; *arg != NULL; arg++)
         BUF_PUSH(char *, &args, arg[1]);
     BUF_PUSH(char *, &env, dir);
+    BUF_PUSH(char *, &env, run_dir);
     BUF_PUSH(char *, &env, ports);
     for (char **variable = environ; *variable != NULL; variable++)
         BUF_PUSH(char *, &env, *variable);

@@ -5,7 +5,8 @@
  * 2. It checks its limits and its disk, and runs its *staged* replicas of the children in DIR/next.
  *    If they can't go on, it reports a failure, for which the cluster cancels the plan.
  * 3. At the switch it writes meta.json and restarts. The parents then move to DIR/previous. It
- * holds the switch while a file is broken that its new processes would need (live_files.h).
+ *    holds the switch while the restart would fail (launch_check), or a file is broken that the
+ *    new processes would need (live_files.h).
  * 4. A thread removes DIR/next after a cancel, and DIR/previous once the children serve.
  *
  * netd acts on a plan only when split_stored brings it back, and that message names only a plan
@@ -14,10 +15,12 @@
 #include <pthread.h>
 #include <signal.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "common/assert.h"
 #include "common/generation.h"
 #include "common/layout.h"
+#include "proto/client/control.h"
 #include "proto/names.h"
 #include "supervisor/node/allowance.h"
 #include "supervisor/node/internal.h"
@@ -25,6 +28,8 @@
 
 /* The interval at which the staged replicas, their disk and a running removal are checked. */
 #define LOOK_MS 100U
+/* The programs are executed at this interval while a plan is open. */
+#define EXECUTE_MS 1000U
 /* A switch or a removal that the disk has refused is tried again after this time. */
 #define RETRY_MS 2000U
 /* After a switch, readiness overlooks starting processes for at most this time. */
@@ -33,7 +38,10 @@
 static void try_switch(struct node *node, uint64_t now_ms);
 static void end_switch_if_due(struct node *node, uint64_t now_ms);
 static void watch_files(struct node *node);
+static void check_restart(struct node *node, bool was_held);
 static void watch_replicas(struct node *node);
+static bool has_log(const struct node *node, uint32_t child);
+static void explain_loss(uint32_t child, struct buf *why);
 static void do_chore(struct node *node);
 static unsigned count_own(const struct node *node);
 static void record_next(struct node *node);
@@ -64,6 +72,7 @@ void split_on_plan(struct node *node, const struct msg_split_plan *plan)
     supervisor_unstage(&node->supervisor);
     node->split.failure.len = 0;
     node->split.permille = node->split.rounds = node->split.copied_ms = node->split.look_ms = 0;
+    node->split.execute_ms = 0;
     meta_set_plan(meta, plan);
     log_info(&node->log, "split.plan", "number=%lu phase=%s buckets=%lu reason=\"%.*s\"",
              plan->number, split_phase_name(plan->phase), plan->children, (int)plan->reason.len,
@@ -77,6 +86,13 @@ void split_on_netd(struct node *node)
     if (node->stop_ms == 0)
         watch_files(node);
     tell_netd(node);
+}
+
+void split_on_log_replaced(struct node *node, uint32_t child)
+{
+    struct buf why = {0};
+    explain_loss(child, &why);
+    fail(node, &why);
 }
 
 bool split_wants_cluster(const struct node *node)
@@ -148,15 +164,19 @@ uint64_t split_turn(struct node *node, uint64_t now_ms)
     return is_active ? split->look_ms : UINT64_MAX;
 }
 
-/* The parents never take another write, so a node that can't write the file has nothing to do but
- * to try again. */
+/* The parents never take another write, so a node that can't restart or write the file has
+ * nothing to do but to try again. */
 static void try_switch(struct node *node, uint64_t now_ms)
 {
     struct msg_split_plan plan;
     struct buf error = {0};
     ASSERT(split_plan_read(buf_span(&node->split.switched), &plan));
     node->split.retry_ms = now_ms + RETRY_MS;
-    if (meta_switch(node->meta, &plan, &error) == ERR_OK) {
+    if (!launch_check(&node->launch, node->config, true, &error)) {
+        log_error(&node->log, "split.held",
+                  "reason=\"%.*s\" effect=\"the node serves no clients until that is repaired\"",
+                  (int)error.len, (const char *)error.ptr);
+    } else if (meta_switch(node->meta, &plan, &error) == ERR_OK) {
         log_info(&node->log, "split.switched", "buckets=%lu generation=%s", plan.children,
                  generation_name(plan.next_generation).text);
         node->launch.was_ready = report_is_ready(node);
@@ -190,10 +210,33 @@ static void watch_files(struct node *node)
         live_files_look(files, node->config, node->launch.copies);
     else if (node->children[0].link_up) /* netd has got the copies. */
         live_files_forget(files, node->launch.copies);
+    if (is_open && files->problem.len == 0)
+        check_restart(node, was_held);
     if (is_open && files->problem.len > 0 && !was_held)
         log_warn(&node->log, "split.held",
                  "reason=\"%.*s\" effect=\"the switch waits until that file is usable\"",
                  (int)files->problem.len, (const char *)files->problem.ptr);
+}
+
+/* Adds an obstacle to the restart as the problem of the live files, whose next look clears it. */
+static void check_restart(struct node *node, bool was_held)
+{
+    const struct config *config = node->config;
+    struct node_split *split = &node->split;
+    struct buf *problem = &split->files.problem;
+    const uint64_t now_ms = node_now_ms();
+    const bool executes = was_held || now_ms >= split->execute_ms;
+    if (executes)
+        split->execute_ms = now_ms + EXECUTE_MS;
+    if (launch_check(&node->launch, config, executes, problem) && config->archive.url[0] != '\0' &&
+        access(layout_path(config->run_dir, CONTROL_SOCKET).text, F_OK) != 0)
+        buf_printf(problem,
+                   "%s/" CONTROL_SOCKET
+                   " was deleted, and uploads need it: reload that node with SIGUSR2",
+                   config->run_dir);
+    problem->len = min_u64(problem->len, LIVE_FILES_PROBLEM_BYTES_MAX);
+    if (problem->len > 0)
+        split->look_ms = split->execute_ms;
 }
 
 /* --- Staged replicas --- */
@@ -211,12 +254,26 @@ static void watch_replicas(struct node *node)
         if (c->reported_down || c->unstable)
             buf_printf(&why, "the process of its new bucket %u keeps crashing: its log says why",
                        c->index);
+        else if (meta_had_staged_log(node->meta, c->index) && !has_log(node, c->index))
+            explain_loss(c->index, &why);
         else if (node->children[i].stats.bucket.is_disk_full)
             buf_printf(&why, "its disk is full: free or add disk space");
     }
     if (why.len > 0 ||
         (is_any_wanted && !split_check_disk(datadir_measure_disk(node->config->dir), 0, &why)))
         fail(node, &why);
+}
+
+static bool has_log(const struct node *node, uint32_t child)
+{
+    const struct layout_path next = layout_path(node->config->dir, SPLIT_DIR_NEXT);
+    return access(layout_path(layout_bucket(next.text, child).text, "segments/newest").text,
+                  F_OK) == 0;
+}
+
+static void explain_loss(uint32_t child, struct buf *why)
+{
+    buf_printf(why, "files of its new bucket %u were removed, replaced or cut", child);
 }
 
 static void do_chore(struct node *node)
@@ -299,6 +356,7 @@ static void start_replicas(struct node *node)
     log_info(&node->log, "split.copying", "buckets=%lu replicas_here=%u", plan->children, count);
     for (unsigned i = 0; i < count; i++)
         supervisor_stage(&node->supervisor, children[i], node_now_ms());
+    watch_replicas(node); /* A process would soon replace a lost log by an empty one. */
 }
 
 /* Open files and the sockets' paths must suffice for the parents and the children together. */

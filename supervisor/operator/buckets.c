@@ -375,7 +375,8 @@ static void print_end(struct watch *watch, enum outcome outcome, const json_t *p
         print_removal(watch, plan, outcome, stdout);
 }
 
-/* The plan names its generations only if the store has an archive. */
+/* The plan names its generations only if the store has an archive. Either may have got no upload,
+ * as when archive.url was set just before the switch. */
 static void print_removal(const struct watch *watch, const json_t *plan, enum outcome outcome,
                           FILE *to)
 {
@@ -386,9 +387,8 @@ static void print_removal(const struct watch *watch, const json_t *plan, enum ou
         (is_cancelled && watch->to != 0 && number_of(plan, "to") != watch->to))
         return;
     buf_printf(
-        &text,
-        "The archive keeps %s, and erasures wait until you run `sierradb archive remove %s`%s.",
-        is_cancelled ? "what was uploaded of the new buckets" : "the old buckets", generation,
+        &text, "If the archive has %s, erasures wait until you run `sierradb archive remove %s`%s.",
+        is_cancelled ? "some of the new buckets" : "the old buckets", generation,
         watch->config.archive.url[0] == '\0' ? " with the node's configuration (--config)" : "");
     print_text(watch, &text, to);
 }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/clock.h"
 #include "supervisor/node/control.h"
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/metrics_json.h"
@@ -67,7 +68,15 @@ int operate_reload(const struct options *options)
         return EXIT_FAILURE;
     control_client_set_timeout(client, 2 * CONTROL_TRIAL_MS_MAX);
     struct span why;
-    const bool has_passed = control_client_try(client, &request, &answer, &why);
+    bool has_passed = false;
+    /* A restart, as at the switch of a split, closes the connection without an answer. */
+    for (const uint64_t until_ms = clock_monotonic_ms() + RESTART_MS_MAX;; usleep(POLL_MS * 1000)) {
+        answer = request;
+        has_passed = control_client_try(client, &request, &answer, &why);
+        if (answer.tag != request.tag || clock_monotonic_ms() >= until_ms)
+            break;
+        (void)control_client_redial(client);
+    }
     if (!has_passed && span_equal(why, span_str("this node runs no such process")))
         why = span_str("the running version is too old for this command: run --check-config, and "
                        "then send it SIGUSR2, or restart it");

@@ -3,6 +3,9 @@
 import os
 import shutil
 
+# A node asks its programs for their version before a switch, which is no start that a script means to catch.
+VERSION = '[ "$*" = --version ] && exec "$REAL" --version\n'
+
 
 def wrapped_build(build, directory, script, netd_script=None, others_script=None):
     """What bucketd is replaced by, and netd, which is a link unless told otherwise; $REAL is the real one. The
@@ -28,5 +31,5 @@ def place(path, real, script):
         os.symlink(real, path)
         return
     with open(path, "w", encoding="utf-8") as file:
-        file.write(f"#!/bin/sh\nREAL={real}\n{script}")
+        file.write(f"#!/bin/sh\nREAL={real}\n{VERSION}{script}")
     os.chmod(path, 0o755)
