@@ -73,7 +73,11 @@ def test_each_process_has_only_the_rights_that_it_needs(start_spied):
 @pytest.mark.slow
 @pytest.mark.parametrize("is_s3", [False, True])
 def test_archived_reads_the_logs_and_reaches_only_its_storage(start_spied, tmp_path, next_port, is_s3):
-    start_spied().stop()  # with an existing store, the next start doesn't wait for the storage
+    first = start_spied()
+    with first.client() as client:  # With an event, the next start doesn't wait for the storage.
+        client.ok("AUTH", PASSWORD)
+        client.ok("EAPPEND", "tea", "Brewed")
+    first.stop()
     s3 = {"archive.url": "s3://shop", "archive.endpoint": f"http://127.0.0.1:{next_port()}"}
     variables = ["env", "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=key"]
     node = start_spied(s3 if is_s3 else {"archive.url": tmp_path}, prefix=variables)
