@@ -102,8 +102,9 @@ def test_cold_objects_are_uploaded_again_only_once(start: Start, proxy: Proxy) -
     wait_archived(node)
     proxy.server.cold |= set(objects(root))
     wait_status(node, "no backup, for ")
-    lists = proxy.requests["LIST"]
-    wait_for("two more scrubs", lambda: proxy.requests["LIST"] >= lists + 2)
+    targets = []  # Only a scrub lists the objects of the store's own generation.
+    with proxy.behaving(lambda request: targets.append(request.target) or proxy.forward(request)):
+        wait_for("two more scrubs", lambda: sum("?" in each and "initial" in each for each in targets) >= 2)
     assert gauge(node, "archive_unrestorable") == 1
 
 
