@@ -301,6 +301,10 @@ void report_status(const struct node *node, struct buf *answer);
 bool report_is_ready(const struct node *node);
 /* Appends report_problem records of what netd can't see, and returns their number. */
 unsigned report_hidden_faults(const struct node *node, struct buf *problems);
+/* Appends a report_problem record if a restore has begun a later generation in the node's archive,
+ * and returns their number. A *recent* restore, at most a day before the node's start, is a
+ * problem. An older one is a note, so that a forgotten drill doesn't hold up a rolling upgrade. */
+unsigned report_pack_rival(const struct node *node, bool is_recent, struct buf *list);
 /* The memory of a child. A bucket's includes its read cache, and netd's includes none. */
 uint64_t report_memory_of(const struct node *node, unsigned number);
 

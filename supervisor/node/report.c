@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "common/clock.h"
 #include "common/generation.h"
 #include "proto/faults.h"
 #include "supervisor/node/internal.h"
@@ -15,10 +16,11 @@
 /* A failover ends sooner, so an older hold waits for a bucket that is down. */
 #define HOLD_MS_MAX 5000
 
+#define RIVAL_RECENT_S 86400U
+
 static bool pack_readiness(const struct node *node, struct buf *waits_for, struct buf *problems);
 static void pack_netd_faults(struct span stats, struct buf *waits_for, struct buf *problems);
 static unsigned pack_old_holds(const struct node *node, struct buf *problems);
-static unsigned pack_rival(const struct node *node, struct buf *problems);
 static void pack_text(struct buf *list, struct span text);
 static struct ready_word word_of(const struct node *node, unsigned number);
 static const char *pack_processes(const struct node *node, struct buf *out);
@@ -69,6 +71,7 @@ void report_status(const struct node *node, struct buf *answer)
     archive_pack_note(node, &note);
     password_pack_notes(node->config, (struct span){0}, &notes);
     reload_pack_note(node, &notes);
+    report_pack_rival(node, false, &notes);
     const char *state = pack_processes(node, &processes);
     bool faulty = pack_readiness(node, &waits_for, &problems);
     if (faulty && node->supervisor.children[0].state == CHILD_UP)
@@ -122,7 +125,25 @@ unsigned report_hidden_faults(const struct node *node, struct buf *problems)
     if (node->meta->is_unborn)
         pack_text(problems, span_str(empty_node_waits_for(node)));
     return count + node->meta->is_unborn + pack_old_holds(node, problems) +
-           pack_rival(node, problems);
+           report_pack_rival(node, true, problems);
+}
+
+/* The node goes on serving, because the other store may be a mere drill. A node that has just
+ * joined may have learnt its generation since archived's report. */
+unsigned report_pack_rival(const struct node *node, bool is_recent, struct buf *list)
+{
+    const uint64_t later = archive_checks_of(buf_span(&node->archive.checks)).later_generation;
+    const uint64_t start_s = (clock_wall_ms() - (node_now_ms() - node->started_ms)) / 1000;
+    char text[256];
+    if (later <= node->meta->generation ||
+        is_recent != (generation_time_s(later) + RIVAL_RECENT_S > start_s))
+        return 0;
+    snprintf(text, sizeof text,
+             "a restored store uses this archive too. If it replaces this one, stop this one now. "
+             "If it was a drill, stop that, and run `sierradb archive remove %s`",
+             generation_name(later).text);
+    pack_text(list, span_str(text));
+    return 1;
 }
 
 /* What the node waits for, and what is wrong and won't be well by itself. True: there is a fault,
@@ -159,7 +180,7 @@ static bool pack_readiness(const struct node *node, struct buf *waits_for, struc
         pack_text(waits_for, span_str("no bucket of this node takes appends"));
     pack_netd_faults(buf_span(&node->children[0].stats.text), waits_for, problems);
     pack_old_holds(node, problems);
-    pack_rival(node, problems);
+    report_pack_rival(node, true, problems);
     return faulty || problems->len > 0;
 }
 
@@ -199,22 +220,6 @@ static unsigned pack_old_holds(const struct node *node, struct buf *problems)
         count++;
     }
     return count;
-}
-
-/* The node goes on serving, because the other store may be a mere drill. A node that has just
- * joined may have learnt its generation since archived's report. */
-static unsigned pack_rival(const struct node *node, struct buf *problems)
-{
-    const uint64_t later = archive_checks_of(buf_span(&node->archive.checks)).later_generation;
-    char text[256];
-    if (later <= node->meta->generation)
-        return 0;
-    snprintf(text, sizeof text,
-             "a restored store uses this archive too. If it replaces this one, stop this one now. "
-             "If it was a drill, stop that, and run `sierradb archive remove %s`",
-             generation_name(later).text);
-    pack_text(problems, span_str(text));
-    return 1;
 }
 
 static void pack_text(struct buf *list, struct span text)

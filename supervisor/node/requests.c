@@ -378,6 +378,7 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
     password_pack_notes(config, report->nodes, &notes);
     empty_node_pack_note(node, &notes);
     reload_pack_note(node, &notes);
+    report_pack_rival(node, false, &notes);
     reply.notes = buf_span(&notes);
     archive_on_cluster(node, &reply);
     split_on_cluster(node, report);

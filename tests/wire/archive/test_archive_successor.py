@@ -96,8 +96,12 @@ def test_an_idle_node_reports_its_successor_and_goes_on(new, archive):
     old.start()
     wait_for("the problem after a restart", lambda: RIVAL in status(old), every=0.1)
     successor.stop()
-    shutil.rmtree(archive["archive.url"] / re.search(r"archive remove ([\w-]+)", status(old))[1])
-    run_whole([old])
+    later = archive["archive.url"] / re.search(r"archive remove ([\w-]+)", status(old))[1]
+    drill = later.rename(later.with_name("20200101-000000-000001"))
+    wait_for("an old drill is a note", lambda: f"note: {RIVAL}" in status(old), every=0.1)
+    assert "nothing is wrong" in status(old) and f"note: {RIVAL}" in " ".join(cli(old, "status").stdout.split())
+    shutil.rmtree(drill)
+    wait_for("the note goes", lambda: RIVAL not in status(old), every=0.1)
 
 
 def test_the_generation_of_a_split_is_no_successor(new, archive):
