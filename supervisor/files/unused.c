@@ -166,6 +166,7 @@ static enum err clear(struct meta *meta, struct buf *error)
     enum err err = meta_save(meta, error);
     if (err != ERR_OK)
         return err;
+    (void)unlink(layout_path(meta->dir, "last-backup").text);
     const bool is_tidy = /* A split may have left these, and only this meta.json knows of them. */
         (meta->split.next_generation == GENERATION_NONE ||
          tree_remove(layout_path(meta->dir, SPLIT_DIR_NEXT).text)) &&

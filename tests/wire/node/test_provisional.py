@@ -75,6 +75,13 @@ def test_an_unused_node_that_may_not_bootstrap_waits(start):
 
 
 @pytest.mark.slow
+def test_an_unused_node_that_was_backed_up_is_cleared_too(start, tmp_path):
+    node = start()
+    node.cli("backup", str(tmp_path / "backups"), "-d", node.dir)
+    assert "cluster.bootstrap" in assert_waits(start_anew(node, FORBIDDEN))
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("at_first", ["archive", "none"])
 def test_a_node_without_events_restarts_with_its_own_archive(start, tmp_path, at_first):
     own = {"archive.url": tmp_path / "archive", "archive.interval_ms": 100}
