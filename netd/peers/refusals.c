@@ -89,9 +89,9 @@ void peers_take_rival(struct peer_node *node, const char *ip)
     struct buf text = {0};
     buf_printf(&text,
                "a machine at %s says that it is node %u, but hasn't got that node's data "
-               "directory: stop it, or let it join with an empty one and the index %u. To replace "
-               "that node, it needs an empty one, `--bootstrap false` and `--peers` with the "
-               "address of one running node",
+               "directory: stop it. Keep its own until all buckets take appends, as a rescue may "
+               "need it. With an empty one it can join with the index %u, or replace that node "
+               "with `--bootstrap false` and `--peers` with the address of one running node",
                ip, node->node, node->peers->node_count);
     keep_refusal(node, text, false, "peer.index_taken");
 }

@@ -3,7 +3,10 @@ one with the old index, the secret, `--bootstrap false`, and one running node in
 
 Each replacement has a new address, and the directory that the package's first start leaves."""
 
+import re
+
 import pytest
+from shared.backups import restore
 from shared.starts import (
     FORBIDDEN,
     Machines,
@@ -85,6 +88,26 @@ def test_node_0_of_a_grown_cluster_names_the_remedy_with_its_old_settings(new, t
     assert REMEDY in assert_waits(nodes[0])
     assert REMEDY in cli(nodes[0], "archive", "restore").stderr
     replace(new, nodes, 0, archive)
+
+
+def test_a_node_whose_index_was_taken_by_mistake_can_be_rescued(new, start, tmp_path):
+    """Only nodes 1 and 2 have the events. Node 2 is lost, and its replacement gets the index 1 while node 1 is down."""
+    small = {"bucket.count": 1}
+    lagging, intact, lost = run_whole(new.originals(3, small))
+    lagging.stop()
+    fill(intact)
+    lose(lost)
+    intact.stop()
+    mistaken = new.pointing_at(lagging.start(wait=False), 1, FORBIDDEN).start(wait=False)
+    wait_for("it has joined", lambda: "peer.up" in mistaken.log_text())
+    lose(mistaken)
+    intact.start(wait=False)
+    advice = f"Keep its own until all buckets take appends, as a rescue may need it. .*{REMEDY}"
+    wait_for("the advice", lambda: re.search(advice, " ".join(report(lagging).get("problems", ()))), every=0.1)
+    for node in lagging, intact:
+        node.stop()
+        cli(node, "backup", tmp_path / "rescue", "--offline")
+    assert_filled([restore(start, *(tmp_path / "rescue").glob("2*"), config=small)[0].start()])
 
 
 def test_node_0_waits_for_its_peer_and_then_joins(new):
