@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/layout.h"
 #include "common/limits.h"
 #include "supervisor/node/original.h"
 
@@ -102,6 +103,15 @@ void datadir_close(struct datadir *datadir)
             close(fds[i]);
     }
     free(datadir);
+}
+
+bool datadir_is_at(const struct datadir *datadir, const char *dir)
+{
+    struct stat held;
+    struct stat named;
+    return fstat(datadir->lock_fd, &held) == 0 &&
+           stat(layout_path(dir, "lock").text, &named) == 0 && held.st_dev == named.st_dev &&
+           held.st_ino == named.st_ino;
 }
 
 enum err datadir_make(const char *path, struct buf *error)

@@ -23,6 +23,8 @@ enum err datadir_open(const struct config *config, struct datadir **ret_datadir,
                       struct buf *error) MUST_CHECK;
 /* Gives the locks back. */
 void datadir_close(struct datadir *datadir);
+/* Tells whether the path still leads to the directory with the node's lock. */
+bool datadir_is_at(const struct datadir *datadir, const char *dir);
 /* A number greater than all given before on this directory, across restarts and crashes, and (as
  * far as the clock tells) across the directory's loss: incarnations and links. */
 uint64_t datadir_next_number(struct datadir *datadir);

@@ -192,6 +192,9 @@ static void conclude(struct node *node)
         reload->is_wanted = true;
         return;
     }
+    if (reload->refusal.len == 0 && !datadir_is_at(node->datadir, node->config->dir))
+        buf_printf(&reload->refusal, "%s or its lock was moved or replaced: put it back",
+                   node->config->dir);
     if (reload->refusal.len > 0) {
         log_error(&node->log, "node.reload_refused",
                   "reason=\"%.*s\" effect=\"the node goes on as it was\"", (int)reload->refusal.len,

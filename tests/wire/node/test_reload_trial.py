@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from shared.old_builds import old_build
 from support.installation import install, replace, running_files, starts
-from support.node import ROOT, build_dir, wait_for
+from support.node import ROOT, build_dir, freeze, wait_for
 from support.resp import Error
 from support.timing import DEADLINE_S
 
@@ -167,6 +167,18 @@ def test_a_switched_link_starts_the_new_programs(begin, tmp_path):
     current.symlink_to(install(tmp_path / "new"))
     assert reload(node).returncode == 0
     assert {inode for _, inode in running_files(node)} <= {path.stat().st_ino for path in current.glob("*/*")}
+
+
+@pytest.mark.slow
+def test_no_reload_begins_a_store_in_a_directory_that_was_swapped(start, tmp_path):
+    """The bucket is frozen, so it can't notice the swap first."""
+    node = start({"bucket.count": 1, "run_dir": tmp_path / "run"})
+    freeze(node.child(0))
+    os.rename(node.dir, tmp_path / "moved")
+    os.mkdir(node.dir, 0o700)
+    done = reload(node)
+    assert done.returncode == 1 and "was moved or replaced" in done.stderr, done
+    assert not Path(node.dir, "meta.json").exists()
 
 
 @pytest.mark.slow
