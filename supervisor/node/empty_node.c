@@ -8,8 +8,6 @@
  *
  * To *reload* is to kill the node's processes and execute the supervisor again. node->children[0]
  * is netd, and the others are buckets. */
-#include <errno.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/config_keys.h"
@@ -197,10 +195,9 @@ void empty_node_on_refused(struct node *node, const struct msg_peer_hello *hello
         return;
     const struct layout_path dir = layout_path(node->config->dir, DATADIR_RESTORED_DIR);
     struct buf error = {0};
-    if (mkdir(dir.text, 0700) != 0 && errno != EEXIST)
-        buf_printf(&error, "%s: %s\n", dir.text, strerror(errno));
-    else if (access(layout_path(dir.text, "meta.json").text, F_OK) == 0 ||
-             meta_create_follower(node->config, dir.text, hello, &error) == ERR_OK)
+    /* An interrupted `archive restore` may have left a store there, which would be a second one. */
+    if (datadir_remove(dir.text, &error) == ERR_OK && datadir_make(dir.text, &error) == ERR_OK &&
+        meta_create_follower(node->config, dir.text, hello, &error) == ERR_OK)
         life_reload(node, hello->generation == GENERATION_INITIAL || hello->parent_generation != 0
                               ? "another node has the store"
                               : "another node was restored");

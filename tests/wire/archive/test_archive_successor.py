@@ -5,6 +5,7 @@ A *replacement* has the settings of "Lost nodes" in docs/operate/cluster.md: one
 import json
 import re
 import shutil
+from pathlib import Path
 
 import pytest
 from shared.starts import (
@@ -15,6 +16,7 @@ from shared.starts import (
     assert_waits,
     cli,
     fill,
+    has_store,
     lose,
     report,
     run_whole,
@@ -102,6 +104,21 @@ def test_an_idle_node_reports_its_successor_and_goes_on(new, archive):
     assert "nothing is wrong" in status(old) and f"note: {RIVAL}" in " ".join(cli(old, "status").stdout.split())
     shutil.rmtree(drill)
     wait_for("the note goes", lambda: RIVAL not in status(old), every=0.1)
+
+
+def test_a_node_follows_a_restore_although_its_own_was_about_to_end(new, archive):
+    """A command that is killed just before it tells its node leaves the restored store in `.restored`."""
+    nodes = run_whole(new.originals(3, archive))
+    fill(nodes[0])
+    wait_recorded(nodes, archive)
+    start_empty(nodes)
+    own = new.single({"bucket.count": 1})
+    own.cli("restore", str(archive["archive.url"]), "-d", own.dir)
+    Path(own.dir).rename(Path(nodes[0].dir, ".restored"))
+    restore(nodes[1])
+    wait_for("node 0 has a store", lambda: has_store(nodes[0]))
+    assert len({json.loads(Path(node.dir, "meta.json").read_text())["generation"] for node in nodes[:2]}) == 1
+    assert_filled(run_whole(nodes))
 
 
 def test_the_generation_of_a_split_is_no_successor(new, archive):
