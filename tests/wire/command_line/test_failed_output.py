@@ -1,6 +1,7 @@
 """Tests that no command succeeds, or goes on, after a write of its output has failed."""
 
 import fcntl
+import json
 import os
 import re
 import resource
@@ -98,6 +99,8 @@ def test_every_command_fails_on_a_full_disk(start: Start, next_port: Callable[[]
             assert code == 0 and not operate(node, *line.split()).stdout
         else:
             assert (code, said.count(FULL)) == (2 if name in ("verify", "dump") else 1, 1), (line, said)
+        if name == "cluster buckets":  # The split goes on without its command.
+            wait_for("the switch", lambda: json.loads(Path(node.dir, "meta.json").read_text())["bucket"]["count"] == 4)
 
 
 def test_so_do_the_options_that_only_print(filled: Node, full: IO[bytes], tmp_path: Path) -> None:
