@@ -20,7 +20,7 @@
 #define DEFAULT_BUCKETS 4U
 /* A node has had the time to act on a member's frame. */
 #define HEARD_NS  (300 * MS)
-#define SETTLE_NS (120 * SECOND)
+#define SETTLE_NS (300 * SECOND) /* A node that has often restarted leads after four minutes. */
 #define CALM_NS   (6 * SECOND)
 
 typedef bool machine_test(const struct machine *machine);
