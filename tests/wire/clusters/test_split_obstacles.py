@@ -2,6 +2,7 @@
 
 A broken users file *holds* a split whose copy is complete, so that a test can do its damage at that point."""
 
+import contextlib
 import os
 import re
 import shutil
@@ -161,8 +162,10 @@ def test_a_broken_new_log_cancels_the_split(start, next_port, users, count, dama
             wait_for("the record of the logs", lambda node=node: len(meta_of(node)["split"]["next"]["logs"]) == 2)
         for node in nodes * is_stopped:
             node.kill()
-        for segment in segments:
-            damage(segment)
+        damage(segments[0])
+        for segment in segments[1:]:
+            with contextlib.suppress(FileNotFoundError):  # The first damage may have cancelled the plan already.
+                damage(segment)
         replace(users, USERS)
         for node in nodes * is_stopped:
             node.start(wait=False)
