@@ -38,9 +38,14 @@ def run_files(node):
     return sorted(runs_folder(node).glob("*.run"))
 
 
+def count_runs(node):
+    """A run may have several files, as when a compaction has interrupted its merge. Their names differ at the end."""
+    return len({path.stem.rpartition("-")[0] for path in run_files(node)})
+
+
 def wait_merged(node):
     wait_for("the merges have ended", lambda: node.total("runs") and not node.is_merging(), every=0.05)
-    wait_for("their inputs are removed", lambda: len(run_files(node)) == node.total("runs"), every=0.05)
+    wait_for("their inputs are removed", lambda: count_runs(node) == node.total("runs"), every=0.05)
 
 
 def names_files(node: Node) -> list[str]:
