@@ -50,6 +50,7 @@ nav:
       - Deadlines and queues: guides/workers.md
       - Deletion and retention: guides/deletion.md
       - Running a service: guides/services.md
+      - Correcting a mistake: guides/mistakes.md
       - Redis clients and frameworks: guides/clients.md
       - Go: guides/go.md
       - Connecting a Redis client: guides/connecting.md

@@ -147,7 +147,7 @@ void lag_count_some(struct consumers *consumers, const struct groups *groups);
  * counted yet, all events are included. */
 uint64_t lag_of(const struct part *part, uint64_t end);
 /* Forgets the counts, because the group was moved. */
-void lag_forget(struct group *group);
+void lag_forget(struct consumers *consumers, struct group *group);
 
 /* --- deleted.c --- */
 /* The leader has stored these events, some of which trim or erase. */

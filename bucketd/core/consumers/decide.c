@@ -23,6 +23,7 @@
 #include "common/partition_map.h"
 #include "proto/lineage.h"
 
+static bool has_met(const struct group_task *task, const struct group *group);
 static void meet_group(struct group_task *task, const struct group *group);
 static enum err check_leader(struct group_task *task);
 static enum err ask_rules(struct group_task *task, struct groups *groups, struct group *group);
@@ -55,7 +56,7 @@ enum err task_decide(struct group_task *task)
         return ERR_AGAIN;
     }
     struct group *group = groups_find(groups, task->req->key, task->req->group);
-    if (group != NULL && group->token != task->token)
+    if (group != NULL && !has_met(task, group))
         meet_group(task, group);
     decision_begin(decision);
     decision->groups = groups;
@@ -77,8 +78,15 @@ enum err task_decide(struct group_task *task)
     return ERR_AGAIN;
 }
 
-/* Forgets what the task has read for an earlier group of the same name, which may have had another
- * filter or ordering key. The token of the request that created a group tells the two apart. */
+/* Returns false if the task has read for an earlier group of the same name, which may have had
+ * another ordering key, or with another filter. A group's token is that of its creation. */
+static bool has_met(const struct group_task *task, const struct group *group)
+{
+    return group->token == task->token &&
+           (task->req->op != GROUP_READ || group_has_filter(group, buf_span(&task->filter)));
+}
+
+/* Forgets what the task has read so far. */
 static void meet_group(struct group_task *task, const struct group *group)
 {
     known_release(&task->known);
@@ -287,8 +295,9 @@ static enum err carry_out(struct group_task *task, struct groups *groups, struct
         decision_renew_leases(decision, group);
         decision_note_read(decision, group);
         group->turn += task->req->op == GROUP_READ;
-        if (task->req->op == GROUP_MOVE) {
-            lag_forget(group);
+        if (task->req->op == GROUP_MOVE ||
+            (task->req->op == GROUP_CONFIGURE && (task->req->number & SETTING_FILTER) != 0)) {
+            lag_forget(consumers, group);
             wakeups_on_move(group);
         }
         if (task->req->op == GROUP_NACK && task->req->number != NACK_SILENT)

@@ -71,8 +71,11 @@ uint64_t lag_of(const struct part *part, uint64_t end)
     return counted_of(part) + end - min_u64(end, uncounted_from(part));
 }
 
-void lag_forget(struct group *group)
+/* A running scan may have the group's former filter, so its count is dropped too. */
+void lag_forget(struct consumers *consumers, struct group *group)
 {
+    if (consumers->counting.group == group->number)
+        consumers->counting.token = 0;
     for (uint32_t i = 0; i < group->part_count; i++)
         group->parts[i].counted = group->parts[i].counted_end = 0;
 }

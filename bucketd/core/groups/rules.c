@@ -83,6 +83,8 @@ void rules_configure(struct decision *decision)
         config.backoff_first_ms = asked.backoff_first_ms;
         config.backoff_max_ms = asked.backoff_max_ms;
     }
+    if ((given & SETTING_FILTER) != 0)
+        config.filter = asked.filter;
     rec_pack_group_config(&decision->found, &config);
     if (given != 0)
         decision_change(

@@ -33,6 +33,7 @@ static bool patterns_admit(struct span filter, struct span stream);
 static bool apply(struct groups *groups, const struct change *change, uint64_t now_ns);
 static bool create(struct groups *groups, const struct change *change);
 static bool configure(struct group *group, struct span packed);
+static void end_wakeup(struct group *group);
 static void destroy(struct groups *groups, struct group *group);
 static bool name_consumer(struct groups *groups, struct group *group, const struct change *change,
                           uint64_t now_ns);
@@ -188,6 +189,13 @@ void group_pack_filter(const struct group *group, struct buf *out)
     buf_append_span(out, group->config.filter);
 }
 
+bool group_has_filter(const struct group *group, struct span packed)
+{
+    const struct span own = group->config.filter;
+    return packed.len == group->key_filter.len + own.len &&
+           (own.len == 0 || span_equal(span_of(packed.ptr + group->key_filter.len, own.len), own));
+}
+
 /* Uses the same patterns as the group's reads, so that the two can't disagree. */
 bool group_may_show(const struct group *group, uint32_t partition, struct span stream)
 {
@@ -304,12 +312,15 @@ static bool create(struct groups *groups, const struct change *change)
     return true;
 }
 
-/* New settings may free events, so the quiet prefixes, which reads skip, are forgotten. */
+/* New settings may free events, so the quiet prefixes, which reads skip, are forgotten. A wakeup
+ * watches for the events of one filter, so it ends with that, and its consumers read again. */
 static bool configure(struct group *group, struct span packed)
 {
     struct rec_group_config config;
     if (!group_config_read(packed, &config))
         return false;
+    if (!span_equal(config.filter, group->config.filter))
+        end_wakeup(group);
     group->packed_config.len = 0;
     buf_append_span(&group->packed_config, packed);
     for (uint32_t i = 0; i < group->part_count; i++)
@@ -317,14 +328,20 @@ static bool configure(struct group *group, struct span packed)
     return group_config_read(buf_span(&group->packed_config), &group->config);
 }
 
+static void end_wakeup(struct group *group)
+{
+    group_touch_wakeup(group);
+    if (group->wakeup != NULL)
+        group->wakeup->group = NULL;
+    group->wakeup = NULL;
+}
+
 static void destroy(struct groups *groups, struct group *group)
 {
     for (uint32_t i = 0; i < group->part_count; i++)
         clear_part(groups, group, &group->parts[i]);
     chains_on_destroyed(groups, group);
-    group_touch_wakeup(group);
-    if (group->wakeup != NULL)
-        group->wakeup->group = NULL;
+    end_wakeup(group);
     groups->parts -= group->part_count;
     for (size_t i = 0; i < BUF_COUNT(struct consumer *, &group->consumers); i++) {
         free(BUF_ITEMS(struct consumer *, &group->consumers)[i]);

@@ -51,6 +51,8 @@ uint32_t group_free_holder(const struct group *group);
 /* Appends the packed filter of the group's events: the key's, then the config's. Both may be
  * empty. */
 void group_pack_filter(const struct group *group, struct buf *out);
+/* Whether group_pack_filter still gives what it once gave for this group. */
+bool group_has_filter(const struct group *group, struct span packed);
 /* Whether an ordered group may get events of this stream, judged by the name alone. */
 bool group_may_show(const struct group *group, uint32_t partition, struct span stream);
 

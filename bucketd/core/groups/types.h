@@ -75,7 +75,7 @@ struct consumer {
 struct wakeup_hook {
     struct timer timer; /* A change of the group makes this timer fire at once. */
     struct timers *timers;
-    struct group *group; /* NULL once the group is destroyed */
+    struct group *group; /* NULL once the group is destroyed, or has another filter */
 };
 
 struct group {

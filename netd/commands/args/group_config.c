@@ -1,9 +1,8 @@
 /* Parses XGROUP CREATE, SETID and CONFIG after the group's name, into a request for the buckets.
  *
  * A group starts at the end ($), after an id of its key, or after a position or a time, which the
- * size of the number tells from an id. LEASE, MAXDELIVERIES and BACKOFF can be changed later,
- * whereas the filter and ORDER are fixed at creation. filter_each_word turns a stored filter back
- * into arguments, for replies.
+ * size of the number tells from an id. All settings but ORDER can be changed later.
+ * filter_each_word turns a stored filter back into arguments, for replies.
  *
  * The *key* is what the group reads: a stream, a partition, or events of all partitions
  * (KEY_OF_GROUPS: $all, $ce-, $et- or $tag-). A *position* is an event's place in the global order,
@@ -32,6 +31,7 @@ struct options {
 static bool take_position(struct args *id, struct entry_id parsed, struct msg_group_req *req);
 static bool take_options(struct args *args, const struct key *key, struct msg_group_req *req,
                          struct options *options);
+static bool take_change(struct args *args, const struct key *key, struct options *options);
 static bool take_entries_read(struct args *args);
 static bool take_setting(struct args *args, struct options *options);
 static bool take_order(struct args *args, const struct key *key, struct options *options);
@@ -70,22 +70,19 @@ bool args_group_options(struct args *args, const struct key *key, struct msg_gro
     return is_taken;
 }
 
-bool args_group_settings(struct args *args, struct msg_group_req *req, struct buf *packed)
+bool args_group_settings(struct args *args, const struct key *key, struct msg_group_req *req,
+                         struct buf *packed)
 {
     struct options options = {0};
-    while (next_is_setting(args)) {
-        if (!take_setting(args, &options))
-            return false;
-    }
-    if (next_is_filter(args) || next_is(*args, "ORDER"))
-        return args_fail(args, "a group's filter and ORDER are fixed: create another group, at the "
-                               "position that this one has reached");
-    if (args->left > 0)
-        return args_unexpected(args, "LEASE ms, MAXDELIVERIES n or BACKOFF first-ms max-ms");
+    bool is_taken = true;
+    while (is_taken && args->left > 0)
+        is_taken = take_change(args, key, &options);
+    options.config.filter = buf_span(&options.filter);
     rec_pack_group_config(packed, &options.config);
     req->config = buf_span(packed);
     req->number = options.given;
-    return true;
+    buf_release(&options.filter);
+    return is_taken;
 }
 
 /* --- the start --- */
@@ -154,6 +151,21 @@ static bool take_options(struct args *args, const struct key *key, struct msg_gr
         }
     }
     return is_taken;
+}
+
+static bool take_change(struct args *args, const struct key *key, struct options *options)
+{
+    if (next_is_setting(args))
+        return take_setting(args, options);
+    if (next_is(*args, "ORDER"))
+        return args_fail(args, "a group's ORDER is fixed: another one needs another group");
+    if (!next_is_filter(args) && !next_is(*args, "NOFILTER"))
+        return args_unexpected(args, "LEASE ms, MAXDELIVERIES n, BACKOFF first-ms max-ms, a filter "
+                                     "or NOFILTER");
+    if ((options->given & SETTING_FILTER) != 0)
+        return args_fail(args, "the filter is given twice: expected its words in one piece");
+    options->given |= SETTING_FILTER;
+    return args_take_word(args, "NOFILTER") || take_filter(args, key, &options->filter);
 }
 
 /* ENTRIESREAD is checked and ignored, because numbers have no gaps here. */

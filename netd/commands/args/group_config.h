@@ -13,7 +13,8 @@ bool args_group_start(struct args *id, const struct key *key, struct msg_group_r
 /* Parses the options that follow the start. */
 bool args_group_options(struct args *args, const struct key *key, struct msg_group_req *req,
                         struct buf *packed);
-bool args_group_settings(struct args *args, struct msg_group_req *req, struct buf *packed);
+bool args_group_settings(struct args *args, const struct key *key, struct msg_group_req *req,
+                         struct buf *packed);
 
 /* Calls `each` with the words that would make this filter. */
 void filter_each_word(struct span filter, void (*each)(void *ctx, struct span word), void *ctx);

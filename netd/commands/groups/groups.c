@@ -26,6 +26,7 @@ static group_step on_looked_up, on_created, on_configured, on_changed, on_acknow
     on_given_back;
 static bool has_come(const struct group_work *work, struct buf *error);
 static enum handled check_format(const struct group_work *work);
+static bool has_one_filter(struct group_work *work);
 static void add_word(void *ctx, struct span word);
 static bool is_complete(struct group_work *work);
 
@@ -63,7 +64,7 @@ static enum handled start_group(struct group_work *work, struct args *args)
         return command_help(work->request);
     req->op = op == CONFIG ? GROUP_CONFIGURE : (uint64_t)op;
     if (op < 0 || !group_take_names(work, args) ||
-        (op == CONFIG && !args_group_settings(args, req, &work->packed)) ||
+        (op == CONFIG && !args_group_settings(args, &work->key, req, &work->packed)) ||
         (op == GROUP_ADD_CONSUMER && !args_consumer(args, &req->consumer)) ||
         (op == GROUP_DROP_CONSUMER && !args_holder(args, &req->consumer)))
         return HANDLED_FAILED;
@@ -178,7 +179,7 @@ static void on_configured(struct group_work *work)
 {
     struct request *request = work->request;
     struct rec_group_config config;
-    if (!is_complete(work) || !group_succeeded(work)) {
+    if (!is_complete(work) || !group_succeeded(work) || !has_one_filter(work)) {
         group_end(work);
         return;
     }
@@ -199,6 +200,26 @@ static void on_configured(struct group_work *work)
     else
         resp_bulk_str(out, config.by_stream ? "stream" : "key");
     group_end(work);
+}
+
+/* Returns false, and writes the error, if a change of the filter has missed a bucket. A worker that
+ * trusted the first bucket's filter would then lack events of the others. */
+static bool has_one_filter(struct group_work *work)
+{
+    const bool changes = (work->req.number & SETTING_FILTER) != 0;
+    struct rec_group_config expected, found;
+    (void)group_config_read(changes ? work->req.config : group_answer(work, 0)->found, &expected);
+    for (uint32_t i = 0; i < work->request->lookup_count; i++) {
+        (void)group_config_read(group_answer(work, i)->found, &found);
+        if (!span_equal(found.filter, expected.filter)) {
+            request_error(
+                work->request, "ERR",
+                span_str("the group's new filter hasn't reached all buckets: once all "
+                         "nodes run version 0.7.0, repeat XGROUP CONFIG with the filter"));
+            return false;
+        }
+    }
+    return true;
 }
 
 static void add_word(void *ctx, struct span word)

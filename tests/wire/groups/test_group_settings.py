@@ -77,9 +77,9 @@ def test_a_wrong_setting_names_its_limit_and_creates_nothing(client, name, key, 
     assert isinstance(client.cmd("XGROUP", "CONFIG", key, name), Error)
 
 
-def test_config_changes_neither_filter_nor_order(client, name):
+def test_a_wrong_config_changes_nothing(client, name):
     group = Group(client, "$all", name).create("$", "LEASE", 500)
-    for words in ("LEASE", 100, "MATCH", "a*"), ("ORDER", "STREAM"), ("LEASE", 100, "SOON"), ("MAXDELIVERIES", "x"):
+    for words in ("LEASE", 100, "MATCH"), ("ORDER", "STREAM"), ("LEASE", 100, "SOON"), ("MAXDELIVERIES", "x"):
         assert client.cmd("XGROUP", "CONFIG", "$all", name, *words).code == "ERR"
     assert group.config()["lease"] == 500
     assert client.cmd("XGROUP", "CONFIG", "$all", "nobody", "LEASE", 100).code == "NOGROUP"
