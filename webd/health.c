@@ -13,6 +13,9 @@
 #include "webd/netd.h"
 
 #define HEALTH_S_MAX 1
+#define STATUS_REFUSED                                                                             \
+    "This user has no permission to see the node's status, which names streams. It requires "      \
+    "%R~$all."
 
 static json_t *ask(struct control_client *client, enum msg_tag tag);
 static json_t *ask_once(const struct config *config, enum msg_tag tag);
@@ -27,19 +30,21 @@ static uint64_t now_ms(void)
 }
 
 enum MHD_Result health_watch(struct MHD_Connection *connection, const struct config *config,
-                             struct watch *watch)
+                             struct watch *watch, bool with_status)
 {
     pthread_mutex_lock(&watch->lock);
-    if (watch->text == NULL || now_ms() - watch->asked_ms >= WATCH_MS) {
-        json_t *json = json_pack("{s:b, s:o, s:o}", "login", config_wants_login(config), "status",
-                                 ask_once(config, TAG_status_req), "cluster",
-                                 ask_once(config, TAG_cluster_req));
-        free(watch->text);
-        watch->text = json_dumps(json, JSON_COMPACT);
+    if (watch->answer == NULL || now_ms() - watch->asked_ms >= WATCH_MS) {
+        json_decref(watch->answer);
+        watch->answer = json_pack("{s:b, s:o, s:o}", "login", config_wants_login(config), "status",
+                                  ask_once(config, TAG_status_req), "cluster",
+                                  ask_once(config, TAG_cluster_req));
         watch->asked_ms = now_ms();
-        json_decref(json);
     }
-    char *text = strdup(watch->text);
+    json_t *shown = json_copy(watch->answer);
+    if (!with_status)
+        json_object_set_new(shown, "status", error_json(span_str(STATUS_REFUSED)));
+    char *text = json_dumps(shown, JSON_COMPACT);
+    json_decref(shown);
     pthread_mutex_unlock(&watch->lock);
     ASSERT(text != NULL);
     return answer_bytes(connection, MHD_HTTP_OK, "application/json", text, strlen(text), NULL);

@@ -1,6 +1,7 @@
 /* What the supervisor knows of the node: for the console, for Prometheus, and for health checks. */
 #pragma once
 
+#include <jansson.h>
 #include <microhttpd.h>
 #include <pthread.h>
 
@@ -11,14 +12,14 @@
 
 struct watch {
     pthread_mutex_t lock;
-    char *text; /* NULL: none yet */
+    json_t *answer; /* NULL: none yet */
     uint64_t asked_ms;
 };
 
 /* {"login": whether one is needed, "status": `sierradb status --json`, "cluster":
  * `sierradb cluster status --json`}; instead of either of these {"error": why}. */
 enum MHD_Result health_watch(struct MHD_Connection *connection, const struct config *config,
-                             struct watch *watch);
+                             struct watch *watch, bool with_status);
 /* For Prometheus. */
 enum MHD_Result health_metrics(struct MHD_Connection *connection, const struct config *config);
 /* The path of one of the next three. */

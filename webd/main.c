@@ -63,7 +63,8 @@ static enum MHD_Result get(struct webd *webd, struct MHD_Connection *connection,
 static enum MHD_Result get_state(struct webd *webd, struct MHD_Connection *connection,
                                  const struct login *login, bool of_past);
 static enum MHD_Result answer_state(struct webd *webd, struct MHD_Connection *connection,
-                                    bool of_past);
+                                    enum sight sight, bool of_past);
+static bool ask_sight(struct resp_client *netd, enum sight *ret_sight);
 static enum MHD_Result get_positions(struct webd *webd, struct MHD_Connection *connection,
                                      const struct login *login);
 static enum MHD_Result get_follow(struct webd *webd, struct MHD_Connection *connection,
@@ -234,34 +235,47 @@ static enum MHD_Result get_state(struct webd *webd, struct MHD_Connection *conne
                                  const struct login *login, bool of_past)
 {
     if (webd->config->network.users_file[0] == '\0')
-        return answer_state(webd, connection, of_past);
+        return answer_state(webd, connection, SEES_STATUS, of_past);
     char error[256];
-    bool refused, sees_node = login->sees_node;
+    bool refused;
+    enum sight sight = login->sight;
     struct resp_client *netd = netd_open(webd->config, login, NETD_S_MAX, error, &refused);
     if (refused)
         return log_out(webd, connection);
-    struct span reply;
     /* Without a reply it is as it was: who looks may want to know why. */
-    if (netd != NULL && !login_is_blind(login) &&
-        client_ask(netd, (struct span[]){span_str("ECLUSTER")}, 1, &reply)) {
-        sees_node = client_error_of(reply).len == 0;
-        sessions_set_sight(&webd->sessions, token_of(webd, connection), sees_node);
-    }
+    if (netd != NULL && !login_is_blind(login) && ask_sight(netd, &sight))
+        sessions_set_sight(&webd->sessions, token_of(webd, connection), sight);
     if (netd != NULL)
         netd_close(netd);
-    return sees_node ? answer_state(webd, connection, of_past)
-                     : answer_json(connection, MHD_HTTP_OK,
-                                   json_pack("{s:b, s:s, s:s}", "login", 1, "user", login->user,
-                                             "missing", "+ecluster"),
-                                   NULL);
+    if (sight != SEES_NOTHING)
+        return answer_state(webd, connection, sight, of_past);
+    return answer_json(
+        connection, MHD_HTTP_OK,
+        json_pack("{s:b, s:s, s:s}", "login", 1, "user", login->user, "missing", "+ecluster"),
+        NULL);
+}
+
+/* Returns false if netd doesn't answer. */
+static bool ask_sight(struct resp_client *netd, enum sight *ret_sight)
+{
+    const struct span words[] = {span_str("ECLUSTER"), span_str("CONSOLE")};
+    struct span reply;
+    if (!client_ask(netd, words, 2, &reply))
+        return false;
+    const bool sees_status = client_error_of(reply).len == 0;
+    if (!sees_status && !client_ask(netd, words, 1, &reply))
+        return false;
+    const bool sees_cluster = client_error_of(reply).len == 0;
+    *ret_sight = sees_status ? SEES_STATUS : sees_cluster ? SEES_CLUSTER : SEES_NOTHING;
+    return true;
 }
 
 /* Of the past: ?period=hour, day or week. */
 static enum MHD_Result answer_state(struct webd *webd, struct MHD_Connection *connection,
-                                    bool of_past)
+                                    enum sight sight, bool of_past)
 {
     if (!of_past)
-        return health_watch(connection, webd->config, &webd->watch);
+        return health_watch(connection, webd->config, &webd->watch, sight == SEES_STATUS);
     const char *period = MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND, "period");
     json_t *figures = sampler_json(webd->sampler, period != NULL ? period : "");
     return figures != NULL ? answer_json(connection, MHD_HTTP_OK, figures, NULL)

@@ -62,13 +62,13 @@ bool sessions_find(struct sessions *sessions, const char *token, struct login *r
     return session != NULL;
 }
 
-void sessions_set_sight(struct sessions *sessions, const char *token, bool sees_node)
+void sessions_set_sight(struct sessions *sessions, const char *token, enum sight sight)
 {
     pthread_mutex_lock(&sessions->lock);
     struct session *session = find(sessions, token);
     if (session != NULL) {
-        session->login.sees_node = sees_node;
-        session->login.blind_till_s = sees_node ? 0 : now_s() + SESSION_BLIND_S;
+        session->login.sight = sight;
+        session->login.blind_till_s = sight == SEES_STATUS ? 0 : now_s() + SESSION_BLIND_S;
     }
     pthread_mutex_unlock(&sessions->lock);
 }

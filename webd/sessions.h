@@ -11,11 +11,14 @@
 /* So long a user who may not see the node's state isn't asked about again. */
 #define SESSION_BLIND_S 60
 
+/* What a user may see of the node. The cluster's state and the figures name no stream. */
+enum sight { SEES_NOTHING, SEES_CLUSTER, SEES_STATUS };
+
 /* A login for netd; both empty: none is needed. */
 struct login {
     char user[64], password[256];
-    bool sees_node;    /* may ECLUSTER, as netd said last */
-    long blind_till_s; /* may not, until then at least */
+    enum sight sight;  /* as netd said last */
+    long blind_till_s; /* may not see the status, until then at least */
 };
 
 struct session {
@@ -35,7 +38,7 @@ void sessions_add(struct sessions *sessions, const struct login *login,
 /* token: as a browser gave it, or NULL. */
 bool sessions_find(struct sessions *sessions, const char *token, struct login *ret_login);
 /* Keeps what netd has said about the user's right to ECLUSTER. */
-void sessions_set_sight(struct sessions *sessions, const char *token, bool sees_node);
-/* The user may not see the node's state, and needn't be asked about yet. */
+void sessions_set_sight(struct sessions *sessions, const char *token, enum sight sight);
+/* The user may not see the node's status, and needn't be asked about yet. */
 bool login_is_blind(const struct login *login);
 void sessions_end(struct sessions *sessions, const char *token);

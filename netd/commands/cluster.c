@@ -17,9 +17,10 @@ enum handled cmd_ecluster(struct request *request, struct args *args)
     struct buf *out = request_out(request);
     bool nodes = args_take_word(args, "NODES");
     bool partitions = !nodes && args_take_word(args, "PARTITIONS");
+    const bool console = !nodes && !partitions && args_take_word(args, "CONSOLE");
     if (args->left > 0) {
-        args_unexpected(args,
-                        nodes || partitions ? "end of input" : "NODES, PARTITIONS or end of input");
+        args_unexpected(args, nodes || partitions || console ? "end of input"
+                                                             : "NODES, PARTITIONS or end of input");
         return HANDLED_FAILED;
     }
     struct cluster_view view;

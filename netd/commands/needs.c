@@ -25,7 +25,7 @@ struct asking {
 
 typedef enum permission needs_check(const struct asking *asking);
 static needs_check needs_eappend, needs_ecommit, needs_escan, needs_eerase, needs_xdel, needs_xtrim,
-    needs_eschedules, needs_estatus;
+    needs_eschedules, needs_ecluster, needs_estatus;
 
 static const struct {
     const char *command;
@@ -39,6 +39,7 @@ static enum permission ask_trim(const struct asking *asking, struct span deletab
 static enum permission ask_deleted_keys(const struct asking *asking, struct span deletable);
 static enum permission ask_deletable(const struct asking *asking, struct span deletable,
                                      const struct key *key);
+static enum permission ask_status(const struct asking *asking, const char *word);
 static enum permission demand_command(const struct asking *asking, const char *other);
 static enum permission demand_all(const struct asking *asking, const char *why);
 static enum permission refuse(const struct asking *asking, const char *why);
@@ -224,15 +225,26 @@ static enum permission needs_eschedules(const struct asking *asking)
     return demand_all(asking, "ESCHEDULES needs the permission to read $all");
 }
 
+/* The console sends this form before it shows a user the node's status. */
+static enum permission needs_ecluster(const struct asking *asking)
+{
+    return ask_status(asking, "CONSOLE");
+}
+
 static enum permission needs_estatus(const struct asking *asking)
 {
-    if (!args_take_word(asking->args, "NODE"))
+    return ask_status(asking, "NODE");
+}
+
+/* --- Helpers --- */
+
+static enum permission ask_status(const struct asking *asking, const char *word)
+{
+    if (!args_take_word(asking->args, word))
         return PERMITTED;
     return demand_all(asking, "a node's status names the streams of all groups: this user needs "
                               "the permission to read $all");
 }
-
-/* --- Helpers --- */
 
 static enum permission demand_command(const struct asking *asking, const char *other)
 {

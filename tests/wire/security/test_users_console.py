@@ -53,6 +53,21 @@ def test_each_browser_has_its_users_rights(console: Callable[[str], Console]) ->
     assert web.post("/api/login", {"user": "reader", "password": "one"})[0] == 403
 
 
+def test_the_status_is_only_for_those_who_may_read_all(console: Callable[[str], Console]) -> None:
+    """The status names the streams of all groups. The cluster's state and the figures name none."""
+    _, port, path = console("user watch on >one ~order-* +ecluster\nuser audit on >two %R~$all +ecluster\n")
+    admin = log_in(port, "default", "right", source=second_address())
+    admin.run("XADD", "patient-1", "*", "a", "b")
+    admin.run("XGROUP", "CREATE", "patient-1", "billing", "0")
+    watch, audit = log_in(port, "watch", "one"), log_in(port, "audit", "two")
+    wait_for("the status names the stream", lambda: "patient-1" in audit.get("/api/watch")[1])
+    watched, figures = watch.get("/api/watch")[1], watch.get("/api/figures?period=hour")[1]
+    assert "patient-1" not in watched + figures and "missing" not in json.loads(figures)
+    assert "%R~$all" in json.loads(watched)["status"]["error"] and json.loads(watched)["cluster"]["node_count"] == 1
+    write_users(path, "user audit on >two ~order-* +ecluster\n")
+    wait_for("the permission has ended", lambda: "%R~$all" in audit.get("/api/watch")[1])
+
+
 def test_default_without_password_is_for_this_machine(console: Callable[[str], Console]) -> None:
     """netd sees every browser as local, because webd is. So webd itself must refuse remote logins without a
     password."""
