@@ -158,6 +158,13 @@ groups:
         annotations:
           summary: "the group {{ $labels.group }} is {{ $value }} events behind, and acknowledges nothing"
 
+      # The nodes forget a retired name after a day.
+      - alert: ProjectionSilent
+        expr: min by (job, reader) (sierradb_reader_idle_seconds) > 60
+        labels: {severity: warning}
+        annotations:
+          summary: "the projection {{ $labels.reader }} hasn't read for {{ $value | humanizeDuration }}"
+
       - alert: OrderLags
         expr: sierradb_order_lag_seconds > 10
         for: 1m

@@ -13,6 +13,8 @@
 #include "proto/groups.h"
 
 #define PERIOD_MS 2000U
+/* A reader that has caught up asks again sooner than this. */
+#define SILENT_MS 10000U
 
 static struct known_reader *place_of(struct activity *activity, struct span name);
 static struct rec_named_reader reader_at(const struct activity *activity, uint32_t i);
@@ -65,7 +67,8 @@ void activity_tick(struct activity *activity, struct peers *peers,
     buf_release(&told);
 }
 
-/* A reader lags by the age of the first event that it got last, until it asks for more. */
+/* A reader lags by the age of the first event that it got last, until it asks for more. One that
+ * had caught up and is silent may have died, and then lacks all events since its last read. */
 void activity_print(const struct activity *activity, const struct peers *peers, uint64_t time_ms,
                     struct buf *out)
 {
@@ -82,7 +85,8 @@ void activity_print(const struct activity *activity, const struct peers *peers, 
                all.traffic.append_p99_us);
     for (uint32_t i = 0; i < all.reader_count; i++) {
         const struct rec_named_reader reader = reader_at(&all, i);
-        const uint64_t oldest_ms = reader.oldest_ms != 0 ? reader.oldest_ms : time_ms;
+        const uint64_t current_ms = reader.seen_ms + SILENT_MS < time_ms ? reader.seen_ms : time_ms;
+        const uint64_t oldest_ms = reader.oldest_ms != 0 ? reader.oldest_ms : current_ms;
         print_stat(out, "checkpoint", reader.name, "", reader.checkpoint);
         print_stat(out, "lag", reader.name, "_ms", time_ms - min_u64(time_ms, oldest_ms));
         print_stat(out, "idle", reader.name, "_ms", time_ms - min_u64(time_ms, reader.seen_ms));

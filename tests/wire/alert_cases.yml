@@ -213,6 +213,23 @@ tests:
           - exp_labels: {severity: warning, job: j, group: mails senders}
             exp_annotations: {summary: "an event of the group mails senders has been pending for 11m 0s"}
 
+  - name: one projection has died, and another one is silent only as a cut-off node sees it
+    interval: 1m
+    input_series:
+      - series: 'sierradb_reader_idle_seconds{job="j", instance="a", reader="emails"}'
+        values: '0 30+60x3'
+      - series: 'sierradb_reader_idle_seconds{job="j", instance="a", reader="sales"}'
+        values: '0+60x4'
+      - series: 'sierradb_reader_idle_seconds{job="j", instance="b", reader="sales"}'
+        values: '0x4'
+    alert_rule_test:
+      - {eval_time: 1m, alertname: ProjectionSilent}
+      - eval_time: 2m
+        alertname: ProjectionSilent
+        exp_alerts:
+          - exp_labels: {severity: warning, job: j, reader: emails}
+            exp_annotations: {summary: "the projection emails hasn't read for 1m 30s"}
+
   - name: a group stays at its limit while the leader changes, another one touches it
     interval: 1m
     input_series:

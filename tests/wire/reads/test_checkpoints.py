@@ -15,6 +15,7 @@ import threading
 from pathlib import Path
 
 import pytest
+from support.clocks import Clocks
 from support.cluster import start_older
 from support.command_line import sierradb
 from support.commits import commit, event, in_each_bucket, request
@@ -121,6 +122,18 @@ def test_a_named_reader_is_shown(node, client, name):
     client.pipeline([("ESCAN", f"$ce-{name}", "-", "+", "READER", number) for number in range(200)])
     wait_for("it has made room", lambda: not shown(), every=0.2)
     assert len(node.status()["readers"]) == 128
+
+
+@pytest.mark.slow
+def test_a_reader_that_has_died_lags(start, tmp_path):
+    clocks = Clocks(tmp_path / "clocks")
+    with start({}, build=clocks.build) as node:
+        with node.client() as client:
+            client.ok("ESCAN", "$all", "-", "+", "AFTER", 0, "READER", "dead")
+        wait_for("it is shown", lambda: node.status()["readers"], every=0.2)
+        clocks.advance(3600)
+        wait_for("it is silent", lambda: node.status()["readers"][0]["idle_ms"] >= 3_600_000, every=0.2)
+        assert node.status()["readers"][0]["lag_ms"] >= 3_600_000
 
 
 @pytest.mark.slow
