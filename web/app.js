@@ -12,6 +12,7 @@ import {ask, look, node, verdict} from "./node.js";
 import * as now from "./now.js";
 import {copyable, decoded, make, show} from "./parts.js";
 import * as streams from "./streams.js";
+import * as transaction from "./transaction.js";
 import {lookAtHolds} from "./holds.js";
 import {lookAtGroups} from "./workers.js";
 
@@ -25,7 +26,8 @@ const screens = {
   groups,
   metrics: figures,
   deletions,
-  find
+  find,
+  transaction
 };
 // Earlier addresses of screens, which may be in bookmarks.
 const ALIASES = new Map([["now", "overview"], ["figures", "metrics"]]);

@@ -145,9 +145,10 @@ function streamLink(e) {
   return link;
 }
 
-// Shows the transaction's id, and its number of events if there are several.
+// Links to the transaction's events, and shows their number if there are several.
 function transactionOf(e) {
-  const place = make("span", e.transaction_id), at = e.partition_sequence;
+  const place = make("span", make("a", {href: "#transaction/" + e.event_id}, e.transaction_id));
+  const at = e.partition_sequence;
   run("EPSCAN", e.partition_id, at, at, "FIELDS", 1, "transaction_events").then(reply => {
     const [events] = reply.at(-1)[0] ?? [];
     if (events > 1) place.append(`, ${count(events)} events`);
@@ -155,10 +156,20 @@ function transactionOf(e) {
   return place;
 }
 
+// Returns facts that link the ids in an event's metadata to the Find screen, which shows the event with such an id, and
+// all events that name it.
+function causesOf(e) {
+  const members = new Map(typeof e.metadata === "string" ? membersOf(e.metadata) : []);
+  return [["Caused by", '"causation_id"'], ["Correlation", '"correlation_id"']].map(([label, key]) => {
+    const json = members.get(key) ?? "", id = json[0] === '"' ? JSON.parse(json) : /^-?\d/.test(json) && json;
+    return id && [label, make("a", {href: "#find/" + encodeURIComponent(id.replace(/\p{Cs}/gu, "\ufffd"))}, visible(id))];
+  });
+}
+
 function inside(e, stream) {
   const facts = [
     e.event_name.length > 20 && ["Event type", visible(e.event_name)], stream && ["Stream", streamLink(e)],
-    ["Event id", e.event_id], ["Transaction", transactionOf(e)],
+    ["Event id", e.event_id], ["Transaction", transactionOf(e)], ...causesOf(e),
     ["Partition", `${e.partition_id}, sequence ${count(e.partition_sequence)}`], e.position && ["Position", e.position],
     ["Stored", clock(e.timestamp)], e.due != null && ["Due", clock(e.due)],
     e.due != null && ["Due as", `${visible(words(e.due_name))}, if this is then the last event of its stream`]

@@ -6,7 +6,7 @@ web_pages = custom_target('web-pages',
     '../web/node.js', '../web/now.js', '../web/cluster.js', '../web/streams.js', '../web/live.js',
     '../web/figures.js', '../web/metrics.js', '../web/events.js',
     '../web/charts.js', '../web/find.js', '../web/json.js', '../web/names.js', '../web/search.js', '../web/stream.js',
-    '../web/write.js'),
+    '../web/transaction.js', '../web/write.js'),
   output: 'pages.c',
   command: [find_program('embed.py'), '@OUTPUT@', '@INPUT@'])
 webd = executable('sierradb-webd', 'main.c', 'answer.c', 'follow.c', 'gate.c', 'health.c', 'netd.c', 'renewal.c',
