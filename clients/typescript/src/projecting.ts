@@ -10,16 +10,17 @@
 // with its event's version, which counts the stream's events from 0.
 
 import { UnavailableError } from "./errors.js";
-import { ALL_FIELDS, type EventType, type RecordedEvent, STREAM_FIELDS } from "./events.js";
+import { type EventType, type RecordedEvent, STREAM_FIELDS } from "./events.js";
 import { withJson } from "./json.js";
-import { bareName } from "./keys.js";
-import { isOrdered } from "./query.js";
+import type { ScanFilter } from "./query.js";
 import { BLOCK_MS, exactly, PAGE_EVENTS, type Page } from "./reading.js";
 import { asMap, type Word } from "./resp.js";
+import { type Erasure, positionOf, Selection } from "./selection.js";
 import type { Session } from "./session.js";
 import { now, sleepUntil } from "./waiting.js";
 
-export interface ProjectOptions {
+/** Erasures ignore `types` and `tags`, so a projection may get some of events that it never had. */
+export interface ProjectOptions extends ScanFilter {
   /** The stored checkpoint. "0" is the start, and "now" the newest event. */
   after?: string;
   /** If false, the projection ends once it has caught up, and throws in an outage. */
@@ -54,16 +55,6 @@ export interface Batch<E extends EventType = EventType> {
   /** The checkpoint's position, to compare with that of an append. */
   position: bigint;
   isCaughtUp: boolean;
-}
-
-/** Events of this stream have lost their content, so a read model must drop what it took from them. */
-export interface Erasure {
-  kind: "erasure";
-  stream: string;
-  /** All versions below this one are erased, and so are those of `versions`. */
-  below: number;
-  versions: number[];
-  position: bigint;
 }
 
 /** Yields a stream's events as they come, through any outage. */
@@ -110,12 +101,11 @@ export async function* project(
 ): AsyncGenerator<Batch, void> {
   const { follow = true, erasures = true, name, wholeTransactions } = options;
   let { after = "0" } = options;
-  if (!isOrdered(key)) throw new TypeError(`a projection reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not '${key}'`);
+  const selection = new Selection(key, options, Boolean(erasures));
   if (typeof after !== "string" || !/^(now$|\d+(@|$))/.test(after)) {
     throw new TypeError(`expected a batch's checkpoint, which is a string, "0" for the start, or "now", not ${after}`);
   }
-  const words: Word[] = [...ALL_FIELDS];
-  if (erasures) words.push("DELETIONS");
+  const words: Word[] = [];
   if (wholeTransactions) words.push("WHOLE");
   if (name) words.push("READER", name);
   const loop = session.loops.begin(follow, options.signal, ended);
@@ -128,8 +118,8 @@ export async function* project(
     const limits = blocks ? { signal, isUnpooled: true } : { signal, deadline: session.deadline() };
     try {
       if (checkpoint === "now") checkpoint = `${await session.ask(["EPOSITION"], limits)}`;
-      const range = ["AFTER", checkpoint, "COUNT", count, ...(blocks ? ["BLOCK", BLOCK_MS] : [])];
-      return asMap(await session.ask(["ESCAN", key, "-", "+", ...range, ...words], limits));
+      const paging = ["COUNT", count, ...(blocks ? ["BLOCK", BLOCK_MS] : [])];
+      return await selection.scan(session, checkpoint, [...paging, ...words], limits);
     } catch (error) {
       if (!follow && !signal.aborted) throw error;
       return waitOut(session, `the projection of ${key}`, error, signal);
@@ -146,11 +136,7 @@ export async function* project(
       if (after !== "now" && position === positionOf(after) && isCaughtUp === !page.has_more) continue;
       isCaughtUp = !page.has_more;
       const items: Batch["items"] = [];
-      for (const row of page.events) {
-        const event = session.codec.decode(row, key);
-        if (event.stream !== "$deletions") items.push(event);
-        else if (erasures) items.push(...erasuresIn(event).filter(({ stream }) => mayHave(key, stream)));
-      }
+      for (const row of page.events) items.push(...selection.itemsOf(session.codec.decode(row, key)));
       yield withJson({ items, after, checkpoint, position, isCaughtUp });
       after = checkpoint;
     }
@@ -158,29 +144,4 @@ export async function* project(
   } finally {
     loop.end();
   }
-}
-
-function positionOf(checkpoint: string): bigint {
-  return BigInt(checkpoint.replace(/@.*/, ""));
-}
-
-/**
- * Returns the erasures that one event of the deletion log records. A trim, which drops a stream's oldest events, erases
- * nothing.
- */
-function erasuresIn({ type, metadata, position }: RecordedEvent): Erasure[] {
-  if (type !== "Erased" && type !== "Deleted") return [];
-  return (metadata.streams as { stream: string; erased_below?: number; erased?: number[] }[])
-    .map(({ stream, erased_below: below = 0, erased: versions = [] }) =>
-      withJson({ kind: "erasure" as const, stream, below, versions, position }),
-    )
-    .filter(({ below, versions }) => below || versions.length);
-}
-
-/**
- * Tells whether a projection of `key` may have had events of this stream. Only a category `$ce-NAME`, the streams that
- * begin with NAME and a - or :, can be ruled out, because nothing tells the type or the tags that an erased event had.
- */
-function mayHave(key: string, stream: string): boolean {
-  return !key.startsWith("$ce-") || ["-", ":"].some((mark) => `$ce-${bareName(stream)}`.startsWith(key + mark));
 }

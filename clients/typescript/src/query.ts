@@ -13,6 +13,12 @@ export interface Filter {
   tags?: readonly string[];
 }
 
+/** A filter for a key in the global order, such as `$all`. The server applies it. */
+export interface ScanFilter extends Filter {
+  /** Patterns for the names of streams, of which one must fit. */
+  match?: readonly string[];
+}
+
 /** The matching events of one partition key. */
 export interface Query extends Filter {
   /** Any stream with that partition key. */
@@ -50,6 +56,16 @@ export function queryWords(query: Query): Word[] {
     ...(tags?.length ? ["TAGS", joinTags(tags)] : []),
   ]);
   return [...listOf("match", query.match ?? []).flatMap((pattern) => ["MATCH", pattern]), ...alternatives.slice(1)];
+}
+
+/** Returns the arguments of ESCAN for a filter. An empty list is no condition. */
+export function scanFilterWords({ types = [], tags = [], match = [] }: ScanFilter): Word[] {
+  for (const [name, list] of Object.entries({ types, tags, match })) {
+    if ([...listOf(name, list)].some((one) => !one || typeof one !== "string")) {
+      throw new TypeError(`${name} must have only strings, and no empty one`);
+    }
+  }
+  return queryWords({ key: "", types, tags, match });
 }
 
 export function joinTags(tags: readonly string[]): string {

@@ -11,15 +11,16 @@ import { atLeast } from "./checks.js";
 import { ALL_FIELDS, type RecordedEvent, type Row, STREAM_FIELDS } from "./events.js";
 import { keyOf } from "./keys.js";
 import type { CallOptions } from "./options.js";
-import { isOrdered, queryWords, type Source } from "./query.js";
-import { asMap, asPosition, type Command, type Text } from "./resp.js";
+import { isOrdered, queryWords, type ScanFilter, type Source, scanFilterWords } from "./query.js";
+import { asMap, asPosition, type Command, type Text, type Word } from "./resp.js";
 import type { Limits, RequestOptions, Session } from "./session.js";
 
 export const PAGE_EVENTS = 1000;
 /** How long a read blocks: well below a socket's timeout. It is also how long a worker may take to stop. */
 export const BLOCK_MS = 500;
 
-export interface ReadOptions extends CallOptions {
+/** Only a key in the global order takes a filter. */
+export interface ReadOptions extends CallOptions, ScanFilter {
   /** A version for a stream, and otherwise a position. It is exclusive in either direction. */
   after?: number | bigint;
   backwards?: boolean;
@@ -59,17 +60,22 @@ export class Cursor {
   /** The state that the first page has reported. */
   state?: State;
   #left: number;
+  readonly #filter: Word[];
 
   constructor(
     private readonly session: Session,
     private readonly source: Source,
     private readonly options: ReadOptions & Limits & { withState?: boolean },
   ) {
-    const { after, limit, backwards } = options;
+    const { after, limit, backwards, types, tags, match } = options;
     if (typeof source === "string" && source.startsWith("$") && !isOrdered(source)) {
       throw new TypeError(`expected a stream, $all, $ce-NAME, $et-TYPE, $tag-TAG or a query, not '${source}'`);
     }
     if (typeof source !== "string" && !source?.key) throw new TypeError("expected a stream, or a query with a key");
+    this.#filter = (types ?? tags ?? match) === undefined ? [] : scanFilterWords(options);
+    if (this.#filter.length && !(typeof source === "string" && isOrdered(source))) {
+      throw new TypeError("types, tags and match filter $all, $ce-NAME, $et-TYPE or $tag-TAG: otherwise use a query");
+    }
     this.last = after === undefined ? undefined : exactly(after);
     this.#left = atLeast(0, "limit", limit ?? Infinity);
     this.hasMore = this.#left > 0 && !(backwards && this.last === 0n);
@@ -115,6 +121,7 @@ export class Cursor {
       "COUNT",
       count,
       ...(source.startsWith("$") ? ALL_FIELDS : STREAM_FIELDS),
+      ...this.#filter,
     ];
   }
 }
