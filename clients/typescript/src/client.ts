@@ -18,10 +18,12 @@ import { endable } from "./loops.js";
 import type { CallInfo, CallOptions, ClientOptions } from "./options.js";
 import { type Batch, type FollowOptions, follow, type ProjectOptions, project } from "./projecting.js";
 import type { Source } from "./query.js";
+import { type ModelOptions, ReadModel } from "./read-model.js";
 import { type ReadOptions, read } from "./reading.js";
 import { eventsOf } from "./recalling.js";
 import { type Command, checkStateless } from "./resp.js";
 import { Session } from "./session.js";
+import type { SqlConnection, SqlOf } from "./sql-drivers.js";
 import { type WorkOptions, work } from "./working.js";
 
 /**
@@ -77,8 +79,21 @@ export class Client<E extends EventType = EventType> {
    * longer has all that lies before the checkpoint.
    */
   project(key: string, options: ProjectOptions = {}): AsyncIterableIterator<Batch<E>> {
-    known("options", options, ["after", "follow", "erasures", "name", "wholeTransactions", "signal"]);
+    const names = ["after", "follow", "erasures", "name", "wholeTransactions", "types", "tags", "match", "signal"];
+    known("options", options, names);
     return endable((ended) => project(this.#session, key, options, ended)) as AsyncIterableIterator<Batch<E>>;
+  }
+
+  /**
+   * Defines SQL tables that follow the events. `connect` returns a connection of `pg`, a PGlite, or a SQLite handle. A
+   * name stands for one version of the model, whose key and filter can't change.
+   */
+  readModel<C extends SqlConnection>(
+    name: string,
+    connect: () => C | Promise<C>,
+    options: ModelOptions<E, SqlOf<C>> = {},
+  ): ReadModel {
+    return new ReadModel(this.#session, name, connect, options);
   }
 
   /** Calls the handler for the group's events, as `decide` does. If it throws, its event is retried later. */

@@ -12,6 +12,7 @@ import { SpanKind } from "@opentelemetry/api";
 import type { InMemorySpanExporter } from "@opentelemetry/sdk-trace-node";
 import * as sierradb from "../src/index.js";
 import { tracingHooks } from "../src/opentelemetry.js";
+import { runModel } from "./driver-models.js";
 import { codecOf, Payments } from "./payments.js";
 
 // biome-ignore lint/suspicious/noExplicitAny: the suite's lines are untyped JSON
@@ -78,6 +79,15 @@ class Call {
       if (!items.length) return;
       this.say({ items });
     }
+  }
+
+  /** Stands for a read model's handler, and resolves to the steps that it should take. */
+  async askSteps(...args: unknown[]): Promise<Json[]> {
+    const own = new Call(`${this.id}.${numbers++}`);
+    this.say({ call: own.id, args });
+    const { steps } = await own.hear();
+    calls.delete(own.id);
+    return steps;
   }
 
   /**
@@ -229,6 +239,9 @@ async function run(call: Call, request: Json): Promise<unknown> {
   const { args } = request;
   const options = { ...camelCase(request.options), signal: call.stop.signal };
   const db = clients.get(request.client) as sierradb.Client;
+  if (request.do.startsWith("model_")) {
+    return runModel(db, request, options, (name, item) => call.askSteps(name, ...(item ? [itemOf(item)] : [])));
+  }
   switch (request.do) {
     case "connect":
       return connect(request.client, args, options);

@@ -1,0 +1,267 @@
+// Runs one instance of a read model, which applies the store's events to SQL tables exactly once.
+//
+// Each turn reads the model's row, fetches the page that follows its checkpoint, and applies that in one transaction.
+// The transaction's first statement, the fence, fails if the row has changed meanwhile, and its last one stores the new
+// checkpoint. Nothing else is remembered, so a lost connection, an unanswered COMMIT and a second instance all take the
+// ordinary path. An instance that loses at the fence stands by until the row rests.
+//
+// If a batch fails, shorter ones first commit what lies before the failure. The server ends each page between two of
+// its own transactions. The failure is then recorded in the row, and retried until a fix or `skip` lets it pass.
+
+import { isAsyncFunction } from "node:util/types";
+import { RefusedError, RestoredError } from "./errors.js";
+import type { RecordedEvent } from "./events.js";
+import type { Loop } from "./loops.js";
+import { type ModelRow, type ModelTable, NEW, skippedIn } from "./model-table.js";
+import { BLOCK_MS, PAGE_EVENTS } from "./reading.js";
+import { type Erasure, positionOf, type Selection } from "./selection.js";
+import { isOutage, type Session } from "./session.js";
+import type { SqlDatabase } from "./sql-database.js";
+import type { Driver } from "./sql-drivers.js";
+import {
+  Misuse,
+  MUST_NOT_WAIT,
+  type Rollback,
+  RowChangedError,
+  type Step,
+  TransactionEndedError,
+} from "./transacting.js";
+import { alarm, now, sleepUntil } from "./waiting.js";
+
+const FIRST_COUNT = 100;
+const PAUSE_MS_MIN = 100;
+const PAUSE_MS_MAX = 5000;
+const STANDBY_MS = 1000;
+/** PostgreSQL's code for a statement in a transaction in which an earlier one has failed. */
+const ALREADY_FAILED = "25P02";
+
+export interface Handlers {
+  setup(sql: object): unknown;
+  apply(sql: object, event: RecordedEvent): unknown;
+  erase(sql: object, erasure: Erasure): unknown;
+}
+
+/** What all uses of one read model share. */
+export interface Model {
+  session: Session;
+  database: SqlDatabase;
+  table: ModelTable;
+  selection: Selection;
+  stallMs: number;
+}
+
+/** One call of a handler. `index` is that of its event in the page, and `setup` has no `item`. */
+interface Call {
+  index: number;
+  item?: RecordedEvent | Erasure;
+  step: Step;
+}
+
+/** The calls that take the tables to the checkpoint `to`. */
+interface Batch {
+  calls: Call[];
+  to: string;
+}
+
+/** A failed batch. Its message is fit for the log, unlike that of its cause, which may quote an event. */
+class BatchError extends Error {}
+
+export class ModelRunner {
+  /** How many events the next page should have. */
+  #count = FIRST_COUNT;
+  #pauseMs = PAUSE_MS_MIN;
+
+  constructor(
+    private readonly model: Model,
+    private readonly handlers: Handlers,
+    private readonly loop: Loop,
+  ) {}
+
+  /** Resolves once the loop is stopped. Rejects only for a mistake of the application, or if the store refuses it. */
+  async run(): Promise<void> {
+    const { session, database, table } = this.model;
+    const { signal } = this.loop.stop;
+    while (!signal.aborted) {
+      try {
+        await database.use(signal, (driver) => this.#follow(driver));
+      } catch (error) {
+        if (signal.aborted) return;
+        if (isFinal(error)) {
+          session.logger.error(`the read model ${table.name} has ended: ${error}`, error);
+          throw error;
+        }
+        this.#report(error);
+        this.#count = Math.ceil(this.#count / 2); // a shorter transaction may get through
+        await sleepUntil(now() + this.#pauseMs, signal);
+        this.#pauseMs = Math.min(2 * this.#pauseMs, PAUSE_MS_MAX);
+      }
+    }
+  }
+
+  async #follow(driver: Driver): Promise<void> {
+    const { session, selection, table } = this.model;
+    const stop = this.loop.stop.signal;
+    if (driver.kind === "shared sqlite" && Object.values(this.handlers).some(isAsyncFunction)) {
+      throw new Misuse(MUST_NOT_WAIT);
+    }
+    while (!stop.aborted) {
+      const row = await table.read(driver, stop);
+      if (row?.isTorn) throw new Error("a handler has committed a part of a batch: correct it, and call reset");
+      if (row) await this.#advance(driver, row);
+      else {
+        await selection.confirm(session, "0", stop); // a filter that the store refuses must not get the name
+        await this.#change(driver, table.insert());
+      }
+    }
+  }
+
+  async #advance(driver: Driver, row: ModelRow): Promise<void> {
+    const isNew = row.checkpoint === NEW;
+    const { calls, to } = isNew ? this.#setUp() : await this.#fetch(row);
+    if (isNew || positionOf(to) > positionOf(row.checkpoint)) {
+      const { fence, move, undo } = this.model.table.advance(row, to);
+      const rollback = await this.#transact(driver, [fence, ...calls.map(({ step }) => step), move]);
+      if (rollback?.step === 0) return this.#standBy(driver, row, rollback.error);
+      if (rollback && isNew) await this.#change(driver, undo); // `setup` begins afresh, whatever it has committed
+      if (rollback) return this.#fail(driver, row, calls[rollback.step - 1], rollback.error);
+      if (!isNew) this.#count = Math.min(2 * this.#count, PAGE_EVENTS);
+    }
+    this.#pauseMs = PAUSE_MS_MIN;
+  }
+
+  #setUp(): Batch {
+    return { calls: [{ index: 0, step: (sql) => this.handlers.setup(sql) }], to: "0" };
+  }
+
+  /** Waits a while for a page that needs a handler, so that the row isn't written for each page that doesn't. */
+  async #fetch(row: ModelRow): Promise<Batch> {
+    const { session, selection, table } = this.model;
+    const { apply, erase } = this.handlers;
+    const limits = { signal: this.loop.stop.signal, isUnpooled: true };
+    const skipped = skippedIn(row);
+    const calls: Call[] = [];
+    let to = row.checkpoint;
+    for (let [leftMs, until] = [BLOCK_MS, now() + BLOCK_MS]; !calls.length && leftMs > 0; leftMs = until - now()) {
+      const words = ["COUNT", this.#count, "BLOCK", Math.ceil(leftMs), "WHOLE", "READER", table.name];
+      const page = await selection.scan(session, to, words, limits);
+      to = `${page.checkpoint}`;
+      for (const [index, stored] of page.events.entries()) {
+        for (const item of selection.itemsOf(session.codec.decode(stored, selection.key))) {
+          if (!isWanted(item, skipped)) continue;
+          calls.push({ index, item, step: (sql) => (item.kind === "event" ? apply(sql, item) : erase(sql, item)) });
+        }
+      }
+    }
+    return { calls, to };
+  }
+
+  /** Warns of a transaction that hangs, since nothing else would tell of a handler that waits for its own batch. */
+  async #transact(driver: Driver, steps: Step[]): Promise<Rollback | undefined> {
+    const { session, table, stallMs } = this.model;
+    const warn = () =>
+      session.logger.warn(
+        `a batch of the read model ${table.name} has taken over ${stallMs / 1000} s. ` +
+          "A handler must query only through its own argument, or it may wait for its own transaction",
+      );
+    const due = now() + stallMs;
+    const cancel = alarm(() => due, undefined, warn);
+    try {
+      return await driver.transact(steps, { stop: this.loop.stop.signal, cutoff: this.loop.cutoff.signal });
+    } finally {
+      cancel();
+    }
+  }
+
+  /** Commits one statement, unless another instance has changed the row first. */
+  async #change(driver: Driver, statement: string): Promise<void> {
+    const rollback = await driver.transact([statement], { stop: this.loop.stop.signal });
+    if (rollback && !(rollback.error instanceof RowChangedError)) throw rollback.error;
+  }
+
+  /** Shortens the next page if something may lie before the failure. Otherwise records the failure, and throws. */
+  async #fail(driver: Driver, row: ModelRow, failed: Call | undefined, error: unknown): Promise<void> {
+    if (isMisuse(error)) throw error;
+    const call = codeOf(error) === ALREADY_FAILED ? undefined : failed;
+    if (call && call.index > 0 && call.index < this.#count) {
+      this.#count = call.index;
+      return;
+    }
+    const item = call?.item;
+    const isEventsFault = item?.kind === "event" && !inspected(() => error instanceof TransactionEndedError);
+    // After a lost connection, this statement fails too, so that no event is blamed.
+    await this.#change(driver, this.model.table.fail(row, classOf(error), isEventsFault ? item.position : undefined));
+    const handler = !call ? "a batch" : !item ? "setup" : item.kind === "event" ? "apply" : "erase";
+    const place = item ? ` on ${item.stream} at position ${item.position}` : "";
+    const hint = codeOf(error) === ALREADY_FAILED ? ", because a handler has swallowed an error" : "";
+    throw new BatchError(`${handler} has failed${place}${hint}: ${outline(error, handler === "setup")}`, {
+      cause: error,
+    });
+  }
+
+  /** Waits while another instance moves the row. `error` is that of the fence. */
+  async #standBy(driver: Driver, seen: ModelRow, error: unknown): Promise<void> {
+    if (!(error instanceof RowChangedError)) throw error;
+    const stop = this.loop.stop.signal;
+    for (let checkpoint = seen.checkpoint; !stop.aborted; await sleepUntil(now() + STANDBY_MS, stop)) {
+      const row = await this.model.table.read(driver, stop);
+      if (!row || row.checkpoint === checkpoint || row.checkpoint === NEW) return;
+      checkpoint = row.checkpoint;
+    }
+  }
+
+  #report(error: unknown): void {
+    const { session, table } = this.model;
+    const title = `the read model ${table.name}`;
+    if (error instanceof BatchError) session.logger.error(`${title} waits: ${error.message}`, error.cause);
+    else if (error instanceof RestoredError) session.logger.error(`${title} waits for reset: ${error.text}`, error);
+    else session.logger.warn(`${title} waits: ${isOutage(error) ? error.message : outline(error, true)}`, error);
+  }
+}
+
+/** Tells whether a handler gets this item. An erased event has no content, and its erasure follows. */
+export function isWanted(item: RecordedEvent | Erasure, skipped: Set<bigint>): boolean {
+  return item.kind === "erasure" || (item.type !== "$erased" && !skipped.has(item.position));
+}
+
+/** Tells whether an error would come again. After a restore, the model waits for `reset`. */
+export function isFinal(error: unknown): boolean {
+  return isMisuse(error) || (error instanceof RefusedError && !(error instanceof RestoredError));
+}
+
+function isMisuse(error: unknown): boolean {
+  return inspected(() => error instanceof Misuse) ?? false;
+}
+
+function classOf(error: unknown): string {
+  const name = inspected(() => (error as object).constructor.name.replace(/[^\w.@-]/g, "_").slice(0, 64));
+  return name || "unknown";
+}
+
+function codeOf(error: unknown): string | undefined {
+  return inspected(() => /^\w{1,40}$/.exec((error as { code?: string }).code ?? "")?.[0]);
+}
+
+/** Describes an error by its class, its code, and its message or else the place where it was thrown. */
+function outline(error: unknown, withMessage: boolean): string {
+  const details = inspected(() => {
+    const { message, stack = "" } = error as Error;
+    if (withMessage || error instanceof TransactionEndedError) return message && `(${message})`;
+    const start = stack.indexOf(message);
+    return start < 0
+      ? ""
+      : stack
+          .slice(start + message.length)
+          .match(/\n +at .*/g)
+          ?.join("");
+  });
+  return [classOf(error), codeOf(error), details].filter(Boolean).join(" ");
+}
+
+/** An application can throw anything, also a value that throws when it is looked at. */
+function inspected<T>(look: () => T): T | undefined {
+  try {
+    return look();
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,116 @@
+// Reads and changes a read model's row in the table `sierradb_models`, which is the same for all languages.
+//
+// The row is the model's only state. Its `checkpoint` is NEW until `setup` has run, and then the store's checkpoint up
+// to which the tables are complete. Within a batch's transaction it is a random mark, so a mark that others can see
+// means that a handler has committed half a batch: the model is torn. `source` is a hash of the model's filter.
+//
+// The statements have no parameters, whose syntax differs between drivers. `quoted` admits only harmless text.
+
+import { createHash, randomBytes } from "node:crypto";
+import type { Selection } from "./selection.js";
+import type { Driver } from "./sql-drivers.js";
+import { Misuse } from "./transacting.js";
+
+export const NEW = "new";
+const MARK = "torn-";
+const CREATE = `CREATE TABLE IF NOT EXISTS sierradb_models (name varchar(64) PRIMARY KEY, source varchar(64),
+  checkpoint varchar(128), moved_ms bigint, failure varchar(128), failed_at bigint, skipped text)`;
+// Some drivers would round a position to a double.
+const COLUMNS = "source, checkpoint, moved_ms, failure, CAST(failed_at AS text) AS failed_at, skipped";
+
+export interface ModelRow {
+  checkpoint: string;
+  isTorn: boolean;
+  movedMs: number;
+  failure?: string;
+  failedAt?: bigint;
+  /** The positions of the skipped events, each after a space. */
+  skipped: string;
+}
+
+export class ModelTable {
+  readonly #source: string;
+
+  constructor(
+    readonly name: string,
+    { key, filter: { types = [], tags = [], match = [] } }: Selection,
+  ) {
+    if (typeof name !== "string" || !/^[\w.@-]{1,64}$/.test(name)) {
+      throw new TypeError(`a read model's name has 1 to 64 letters, digits or characters of _.@-, unlike '${name}'`);
+    }
+    const byBytes = (a: string, b: string) => Buffer.compare(Buffer.from(a), Buffer.from(b));
+    const parts = [[key], types, tags, match].map((part) => [...new Set(part)].sort(byBytes).join("\n"));
+    this.#source = createHash("sha256").update(parts.join("\n\n")).digest("hex");
+  }
+
+  /** Resolves to nothing if no instance has started yet. Throws if the row was made with another filter. */
+  async read(driver: Driver, signal?: AbortSignal): Promise<ModelRow | undefined> {
+    const select = () => driver.select(`SELECT ${COLUMNS} FROM sierradb_models WHERE name = '${this.name}'`, signal);
+    const [row] = await select().catch(async (error) => {
+      if (signal?.aborted || !(error?.code === "42P01" || /no such table/.test(`${error}`))) throw error;
+      // Another instance may create the table at the same moment, and so make this statement fail.
+      return driver.execute(CREATE, signal).then(select, (refusal) => select().catch(() => Promise.reject(refusal)));
+    });
+    if (!row) return;
+    if (row.source !== this.#source) {
+      throw new Misuse(`${this.name} was built with another key or filter: give the new model a new name`);
+    }
+    return {
+      checkpoint: `${row.checkpoint}`,
+      isTorn: `${row.checkpoint}`.startsWith(MARK),
+      movedMs: Number(row.moved_ms),
+      failure: (row.failure as string | null) ?? undefined,
+      failedAt: row.failed_at ? BigInt(`${row.failed_at}`) : undefined,
+      skipped: `${row.skipped ?? ""}`,
+    };
+  }
+
+  insert(): string {
+    const values = `'${this.name}', '${this.#source}', '${NEW}', 0, NULL, NULL, ''`;
+    return `INSERT INTO sierradb_models VALUES (${values}) ON CONFLICT DO NOTHING`;
+  }
+
+  /**
+   * Returns the first and the last statement of a batch. The first locks the row, and fails if another instance, `skip`
+   * or `reset` has changed it since it was read. `undo` takes back a mark that has been committed.
+   */
+  advance(row: ModelRow, to: string): { fence: string; move: string; undo: string } {
+    const mark = `checkpoint = '${MARK}${randomBytes(8).toString("hex")}'`;
+    const moved = `checkpoint = ${quoted(to)}, moved_ms = ${Date.now()}, failure = NULL, failed_at = NULL`;
+    const undo = this.#update(`checkpoint = ${quoted(row.checkpoint)}`, mark);
+    return { fence: this.#update(mark, unchanged(row)), move: this.#update(moved, mark), undo };
+  }
+
+  fail(row: ModelRow, failure: string, position?: bigint): string {
+    return this.#update(`failure = ${quoted(failure)}, failed_at = ${position ?? "NULL"}`, unchanged(row));
+  }
+
+  skip(position: bigint): string {
+    return this.#update(
+      `skipped = skipped || ' ${position}', failure = NULL, failed_at = NULL`,
+      `failed_at = ${position}`,
+    );
+  }
+
+  reset(): string {
+    const blank = `checkpoint = '${NEW}', moved_ms = ${Date.now()}, failure = NULL, failed_at = NULL, skipped = ''`;
+    return this.#update(blank, `source = '${this.#source}'`);
+  }
+
+  #update(columns: string, condition: string): string {
+    return `UPDATE sierradb_models SET ${columns} WHERE name = '${this.name}' AND ${condition}`;
+  }
+}
+
+export function skippedIn({ skipped }: ModelRow): Set<bigint> {
+  return new Set(skipped.match(/\d+/g)?.map(BigInt));
+}
+
+function unchanged({ checkpoint, skipped }: ModelRow): string {
+  return `checkpoint = ${quoted(checkpoint)} AND skipped = ${quoted(skipped)}`;
+}
+
+function quoted(text: string): string {
+  if (!/^[\w.@ -]*$/.test(text)) throw new Error("sierradb_models has a malformed value: call reset");
+  return `'${text}'`;
+}
