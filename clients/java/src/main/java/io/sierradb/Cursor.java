@@ -36,6 +36,9 @@ final class Cursor<E> {
   /** The deadline of all pages together. With NEVER, each page has only its own. */
   long deadline = Time.NEVER;
 
+  /** The filters of a source in the global order, as arguments of ESCAN. */
+  Words filter = new Words();
+
   boolean isBackwards;
   boolean isLinearizable = true;
   boolean withState;
@@ -117,7 +120,7 @@ final class Cursor<E> {
             .addIf(withState, "STATE")
             .addIf(withState && !isLinearizable, "CONSISTENCY", "NODE");
     options.add("COUNT", Math.min(left, PAGE_EVENTS));
-    options.add(source.isStream() ? Event.STREAM_FIELDS : Event.ALL_FIELDS);
+    options.add(source.isStream() ? Event.STREAM_FIELDS : Event.ALL_FIELDS, filter);
     if (source.isQuery()) {
       var bound =
           isBackwards

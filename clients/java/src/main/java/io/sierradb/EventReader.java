@@ -14,10 +14,12 @@ import java.util.stream.StreamSupport;
  * Each iteration reads anew, page by page. Each setter changes this object, and returns it.
  *
  * <p>{@code $all} has all events in their global order, and {@code $ce-}, {@code $et-} and {@code
- * $tag-} those of one category of streams, type or tag.
+ * $tag-} those of one category of streams, type or tag. Only these keys take filters.
  */
 public final class EventReader<E> implements Iterable<Event<E>> {
   private final Supplier<Cursor<E>> newCursor;
+  private final Source source;
+  private Selection selection;
   private long after = Cursor.START;
   private long limit = Long.MAX_VALUE;
   private boolean isBackwards;
@@ -29,6 +31,26 @@ public final class EventReader<E> implements Iterable<Event<E>> {
           "expected a stream, $all, $ce-NAME, $et-TYPE or $tag-TAG, not " + source);
     }
     newCursor = () -> new Cursor<>(session, source, codec);
+    this.source = source;
+    selection = Selection.of(source.key());
+  }
+
+  /** Takes only the events that have one of these types. */
+  public EventReader<E> types(String... types) {
+    selection = selection().withTypes(types);
+    return this;
+  }
+
+  /** Takes only the events that have all of these tags. */
+  public EventReader<E> tags(String... tags) {
+    selection = selection().withTags(tags);
+    return this;
+  }
+
+  /** Takes only the streams whose names match one of these patterns, such as {@code person-*}. */
+  public EventReader<E> match(String... patterns) {
+    selection = selection().matching(patterns);
+    return this;
   }
 
   /**
@@ -61,6 +83,7 @@ public final class EventReader<E> implements Iterable<Event<E>> {
     Cursor<E> cursor = newCursor.get();
     cursor.last = after;
     cursor.left = limit;
+    cursor.filter = selection.words();
     cursor.isBackwards = isBackwards;
     cursor.isLinearizable = isLinearizable;
     return new Pages<>(() -> cursor.hasMore() ? Optional.of(cursor.page()) : Optional.empty());
@@ -73,5 +96,15 @@ public final class EventReader<E> implements Iterable<Event<E>> {
 
   public List<Event<E>> toList() {
     return stream().toList();
+  }
+
+  private Selection selection() {
+    if (!source.isOrdered()) {
+      throw new IllegalArgumentException(
+          "types, tags and match filter $all, $ce-NAME, $et-TYPE or $tag-TAG. For "
+              + source.key()
+              + ", read a Query with these filters");
+    }
+    return selection;
   }
 }

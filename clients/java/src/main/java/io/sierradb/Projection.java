@@ -1,10 +1,8 @@
 package io.sierradb;
 
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.Iterator;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.BooleanSupplier;
@@ -37,6 +35,7 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
   private final Codec<E> codec;
   private final String key;
   private final String start;
+  private Selection selection;
   private boolean follows = true;
   private boolean hasErasures = true;
   private boolean isWhole;
@@ -57,6 +56,25 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
     this.codec = codec;
     this.key = key;
     start = checkpoint;
+    selection = Selection.of(key);
+  }
+
+  /** Takes only the events that have one of these types. Erasures come for all types. */
+  public Projection<E> types(String... types) {
+    selection = selection.withTypes(types);
+    return this;
+  }
+
+  /** Takes only the events that have all of these tags. Erasures come for all tags. */
+  public Projection<E> tags(String... tags) {
+    selection = selection.withTags(tags);
+    return this;
+  }
+
+  /** Takes only the streams whose names match one of these patterns, such as {@code person-*}. */
+  public Projection<E> match(String... patterns) {
+    selection = selection.matching(patterns);
+    return this;
   }
 
   /** If false, the projection ends once it has caught up, and throws in an outage. */
@@ -172,7 +190,7 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
         var words = new Words("ESCAN", key, "-", "+", "AFTER", checkpoint, "COUNT", count);
         words.addIf(blocks, "BLOCK", Cursor.BLOCK_MS).add(Event.ALL_FIELDS);
         words.addIf(hasErasures, "DELETIONS").addIf(isWhole, "WHOLE");
-        words.addIf(name != null, "READER", name);
+        words.addIf(name != null, "READER", name).add(selection.words());
         Request request = session.request(words).pooled(!blocks).unless(this::isStopped);
         return Optional.of(request.by(blocks ? Time.NEVER : session.deadline()).send());
       } catch (UnavailableException e) {
@@ -188,13 +206,10 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
     }
 
     private List<Batch<E>> newsOf(Reply page) {
-      var items = new ArrayList<Batch.Item<E>>();
-      for (Event<E> event : page.get("events").list(row -> new Event<>(row, key, codec, 0))) {
-        if (!event.stream().equals("$deletions")) {
-          items.add(event);
-        } else if (hasErasures && Eraser.ERASURES.contains(event.type())) {
-          items.addAll(erasuresIn(event));
-        }
+      List<Batch.Item<E>> items =
+          selection.itemsOf(page.get("events").list(row -> new Event<>(row, key, codec, 0)));
+      if (!hasErasures) {
+        items.removeIf(Batch.Erasure.class::isInstance);
       }
       checkpoint = page.get("checkpoint").text();
       var batch =
@@ -207,36 +222,5 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
       last = batch;
       return List.of(batch);
     }
-  }
-
-  /**
-   * Converts a record of the deletion log. For each stream, it has the {@code erased} versions, or
-   * {@code erased_below} if all below that version are erased.
-   */
-  private List<Batch.Erasure<E>> erasuresIn(Event<E> deletion) {
-    var erasures = new ArrayList<Batch.Erasure<E>>();
-    for (Object entry : (List<?>) deletion.metadata().asMap().get("streams")) {
-      var done = (Map<?, ?>) entry;
-      var stream = (String) done.get("stream");
-      long below = done.get("erased_below") instanceof Long number ? number : 0;
-      List<Long> versions =
-          done.get("erased") instanceof List<?> list
-              ? list.stream().map(Long.class::cast).toList()
-              : List.of();
-      if ((below > 0 || !versions.isEmpty()) && mayHave(stream)) {
-        erasures.add(new Batch.Erasure<>(stream, below, versions, deletion.position()));
-      }
-    }
-    return erasures;
-  }
-
-  /**
-   * Tells whether this projection may have had events of the stream. Only a category {@code
-   * $ce-NAME}, the streams that begin with NAME and a dash or a colon, can be ruled out, because
-   * nothing tells the type or the tags that an erased event had.
-   */
-  private boolean mayHave(String stream) {
-    String named = "$ce-" + Keys.bareName(stream);
-    return !key.startsWith("$ce-") || named.startsWith(key + "-") || named.startsWith(key + ":");
   }
 }
