@@ -90,6 +90,25 @@
       <version>${opentelemetry.version}</version>
       <scope>test</scope>
     </dependency>
+    <!-- The tests keep read models in these databases, also through a pool. -->
+    <dependency>
+      <groupId>org.postgresql</groupId>
+      <artifactId>postgresql</artifactId>
+      <version>42.7.15</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>com.h2database</groupId>
+      <artifactId>h2</artifactId>
+      <version>2.5.252</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>com.zaxxer</groupId>
+      <artifactId>HikariCP</artifactId>
+      <version>7.1.0</version>
+      <scope>test</scope>
+    </dependency>
     <!-- The benchmark compares with it, and older releases of this library need it. -->
     <dependency>
       <groupId>redis.clients</groupId>

@@ -116,6 +116,14 @@ public final class Client<E> implements AutoCloseable {
   }
 
   /**
+   * Defines a read model in the SQL database that the connector reaches, such as {@code
+   * dataSource::getConnection}. Its name is its version: other filters need another name.
+   */
+  public ReadModel<E> readModel(String name, ReadModel.Connector connector) {
+    return new ReadModel<>(session, codec, name, connector);
+  }
+
+  /**
    * Once it is run, the worker calls the handler for the group's events, as {@code decide} does.
    */
   public Worker<E> worker(Group group, Handler<E> handler) {

@@ -20,6 +20,10 @@ final class Session {
   final Hooks hooks;
   final long timeoutMs;
   final Loops loops = new Loops();
+
+  /** The JDBC connections that the client's read models are using. No two may share one. */
+  final Set<Object> sqlConnections = ConcurrentHashMap.newKeySet();
+
   private final Set<String> warnings = ConcurrentHashMap.newKeySet();
 
   Session(ClientBuilder options) {

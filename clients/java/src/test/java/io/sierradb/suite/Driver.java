@@ -67,9 +67,10 @@ public final class Driver {
   private final Map<JsonNode, Call> calls = new ConcurrentHashMap<>();
   private final Map<JsonNode, Payments> services = new ConcurrentHashMap<>();
   private final Map<JsonNode, InMemorySpanExporter> exporters = new ConcurrentHashMap<>();
+  private final Models models = new Models();
 
   /** What a handler throws as "strange": an Error that can't describe itself. */
-  private static final class StrangeError extends Error {
+  static final class StrangeError extends Error {
     private static final long serialVersionUID = 1;
 
     @Override
@@ -102,7 +103,7 @@ public final class Driver {
   }
 
   /** The exchange of lines with one id. */
-  private final class Call {
+  private final class Call implements Models.Exchange {
     final BlockingQueue<JsonNode> inbox = new LinkedBlockingQueue<>();
     final CompletableFuture<Boolean> aborted = new CompletableFuture<>();
     final JsonNode request;
@@ -117,6 +118,28 @@ public final class Driver {
     void run() {
       answer(() -> dispatch(clients.get(request.get("client"))));
       calls.remove(request.get("id"));
+    }
+
+    @Override
+    public JsonNode ask(List<?> arguments) throws InterruptedException {
+      Call own = announce(arguments);
+      try {
+        return own.inbox.take();
+      } finally {
+        calls.remove(own.request.get("id"));
+      }
+    }
+
+    @Override
+    public CompletableFuture<?> aborted() {
+      return aborted;
+    }
+
+    /** Tells the suite that the library has called a function, and returns that call's exchange. */
+    Call announce(List<?> arguments) {
+      var own = new Call(JSON.createObjectNode().put("id", UUID.randomUUID().toString()));
+      say(object("call args", own.request.get("id"), arguments));
+      return own;
     }
 
     void say(Map<String, Object> line) {
@@ -197,6 +220,14 @@ public final class Driver {
         case "wait_until_gone" -> args.valueStream().allMatch(erased -> isGone(db, erased));
         case "execute" ->
             db.execute(list(args, words -> list(words, Values::bytes)).toArray(List<?>[]::new));
+        case "model_define",
+            "model_run",
+            "model_wait_for",
+            "model_status",
+            "model_skip",
+            "model_reset",
+            "query" ->
+            models.answer(db, request, this);
         default -> throw new UnsupportedOperationException(method);
       };
     }
@@ -246,6 +277,9 @@ public final class Driver {
       var reader = args.get(0).isString() ? db.read(first()) : db.read(query(args.get(0)));
       second().map(Values::number).ifPresent(reader::after);
       option("limit").map(Values::number).ifPresent(reader::limit);
+      option("types").map(Values::strings).ifPresent(reader::types);
+      option("tags").map(Values::strings).ifPresent(reader::tags);
+      option("match").map(Values::strings).ifPresent(reader::match);
       flag("linearizable").ifPresent(reader::linearizable);
       iterate(
           (flag("backwards").orElse(false) ? reader.backwards() : reader).iterator(),
@@ -285,6 +319,9 @@ public final class Driver {
       var projection =
           db.project(first(), second().map(after -> Values.untagged(after).asString()).orElse("0"));
       flag("follow").ifPresent(projection::follow);
+      option("types").map(Values::strings).ifPresent(projection::types);
+      option("tags").map(Values::strings).ifPresent(projection::tags);
+      option("match").map(Values::strings).ifPresent(projection::match);
       flag("erasures").ifPresent(projection::erasures);
       flag("whole_transactions").ifPresent(projection::wholeTransactions);
       option("name").map(JsonNode::asString).ifPresent(projection::name);
@@ -344,8 +381,7 @@ public final class Driver {
      * read's.
      */
     List<NewEvent<Payload>> callBack(View<Payload> view, List<?> arguments) throws Exception {
-      var own = new Call(JSON.createObjectNode().put("id", UUID.randomUUID().toString()));
-      say(object("call args", own.request.get("id"), arguments));
+      Call own = announce(arguments);
       Exception lastError = null;
       JsonNode line = own.inbox.take();
       for (;

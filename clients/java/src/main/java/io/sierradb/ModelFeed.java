@@ -1,0 +1,79 @@
+package io.sierradb;
+
+import java.util.List;
+import java.util.Optional;
+import java.util.Set;
+import java.util.function.BooleanSupplier;
+
+/**
+ * Asks the store for what a read model lacks. Each request that has a checkpoint throws a {@link
+ * RestoredException} if the store no longer has all that lies before it.
+ *
+ * <p>The server's rows are events and records of its deletion log. The items are what the model's
+ * handlers get of them: erasures, and the events that are neither erased nor skipped.
+ */
+record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
+  record Page<E>(
+      List<Event<E>> rows, List<Batch.Item<E>> items, String checkpoint, boolean hasMore) {
+    int rowsBefore(Batch.Item<E> item) {
+      return (int) rows.stream().filter(row -> row.position() < item.position()).count();
+    }
+  }
+
+  /**
+   * Reads the next batch, which ends between the store's transactions. A read that blocks goes on
+   * for its time while it finds no item, so that a busy store causes no tight loop of writes.
+   */
+  Page<E> next(String reader, ModelRow row, int count, boolean blocks, BooleanSupplier isStopped) {
+    var options = new Words("WHOLE", "READER", reader).addIf(blocks, "BLOCK", Cursor.BLOCK_MS);
+    long until = Time.now() + (blocks ? Cursor.BLOCK_MS : 0);
+    for (String after = row.checkpoint(); ; ) {
+      Request request = scan(after, "+", count, options).pooled(!blocks).unless(isStopped);
+      Page<E> page = pageOf(request.by(blocks ? Time.NEVER : session.deadline()).send(), row);
+      if (!page.items().isEmpty() || page.rows().isEmpty() || Time.now() >= until) {
+        return page;
+      }
+      after = page.checkpoint();
+    }
+  }
+
+  /** Returns the first item that the model lacks. With NEVER, each page has its own deadline. */
+  Optional<Batch.Item<E>> firstWaiting(ModelRow row, long deadline) {
+    String after = row.resumesAfter();
+    for (int count = 1; ; count = Math.min(2 * count, Cursor.PAGE_EVENTS)) {
+      Request request = scan(after, "+", count, new Words());
+      Page<E> page = pageOf(request.by(Math.min(deadline, session.deadline())).send(), row);
+      if (!page.items().isEmpty() || !page.hasMore()) {
+        return page.items().stream().findFirst();
+      }
+      after = page.checkpoint();
+    }
+  }
+
+  /** Has the store check the filters and the checkpoint, by a read of an empty range. */
+  void confirm(ModelRow row, long deadline, BooleanSupplier isStopped) {
+    scan(row.resumesAfter(), row.position(), 0, new Words()).by(deadline).unless(isStopped).send();
+  }
+
+  long newestPosition(long deadline) {
+    return session.request("EPOSITION").by(deadline).send().number();
+  }
+
+  private Request scan(String after, Object end, int count, Words options) {
+    var range = new Words("ESCAN", selection.key(), "-", end, "AFTER", after, "COUNT", count);
+    return session.request(range, "DELETIONS", options, selection.words(), Event.ALL_FIELDS);
+  }
+
+  private Page<E> pageOf(Reply reply, ModelRow row) {
+    List<Event<E>> rows =
+        reply.get("events").list(one -> new Event<>(one, selection.key(), codec, 0));
+    Set<Long> skipped = Set.copyOf(row.skippedPositions());
+    List<Batch.Item<E>> items = selection.itemsOf(rows);
+    items.removeIf(
+        item ->
+            item instanceof Event<E> event
+                && (event.isErased() || skipped.contains(event.position())));
+    return new Page<>(
+        rows, items, reply.get("checkpoint").text(), reply.get("has_more").number() != 0);
+  }
+}

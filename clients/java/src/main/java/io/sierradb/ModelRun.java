@@ -1,0 +1,293 @@
+package io.sierradb;
+
+import io.sierradb.ModelFeed.Page;
+import java.sql.SQLException;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * One running instance of a read model. Each step reads the model's row, fetches a page of the
+ * store from that row's checkpoint, and applies the page in one SQL transaction:
+ *
+ * <ol>
+ *   <li>It replaces the checkpoint by a random mark. That locks the row, and fails if another
+ *       instance has been faster. The loser stands by until the row rests.
+ *   <li>It calls the handlers.
+ *   <li>It replaces the mark by the new checkpoint, and commits. That fails if a handler has rolled
+ *       back or, in PostgreSQL, swallowed an error. A mark that remains shows that a handler has
+ *       committed a part of the page.
+ * </ol>
+ *
+ * <p>The row is the only state. So after any error the instance connects again and takes an
+ * ordinary step, which also settles a commit that got no answer. Only the store's refusal or the
+ * application's misuse ends it.
+ */
+final class ModelRun<E> {
+  /** What the application has said about the model. */
+  record Settings<E>(
+      ModelFeed<E> feed,
+      ModelTable.Address address,
+      ReadModel.Setup setup,
+      ReadModel.ItemHandler<Event<E>> apply,
+      ReadModel.ItemHandler<Batch.Erasure<E>> erase) {}
+
+  /** Carries whatever has made a transaction fail, and says where that was. */
+  private static final class BatchFailure extends Exception {
+    private static final long serialVersionUID = 1;
+
+    BatchFailure(String message, Throwable cause) {
+      super(message, cause, false, false);
+    }
+  }
+
+  private static final int FIRST_COUNT = 100;
+  private static final long PAUSE_MS_MIN = 100;
+  private static final long PAUSE_MS_MAX = 5000;
+  private static final long STANDBY_MS = 1000;
+  private static final long ROLLBACK_MS = 1000;
+
+  private final Settings<E> model;
+  private final String name;
+  private final Loop loop;
+  private final CompletableFuture<Void> done = new CompletableFuture<>();
+  private final Object interrupts = new Object();
+  private volatile ModelTable table;
+  private boolean isInHandlers;
+  private int count = FIRST_COUNT;
+  private long pauseMs = PAUSE_MS_MIN;
+  private boolean isCaughtUp;
+
+  /** Takes ownership of the table, which {@link #connect} has returned. */
+  ModelRun(Settings<E> model, Loop loop, ModelTable table) {
+    this.model = model;
+    name = model.address.name();
+    this.loop = loop;
+    this.table = table;
+  }
+
+  /** Opens the table, and checks the model's filter and the connection's transactions. */
+  static ModelTable connect(ModelTable.Address address) throws SQLException {
+    ModelTable opened = address.open();
+    try {
+      opened.read();
+      opened.checkTransactions();
+      return opened;
+    } catch (SQLException | RuntimeException | Error e) {
+      opened.close();
+      throw e;
+    }
+  }
+
+  /**
+   * Returns when the loop has stopped, or is cut off. The steps have a thread of their own, so that
+   * a handler that hangs keeps neither a shutdown waiting nor the JVM alive.
+   */
+  void run() {
+    Thread thread = Loop.daemon("sierradb-" + name, this::follow);
+    loop.threads.add(thread);
+    thread.start();
+    // An exception comes wrapped in a CompletionException, which the owner's future unwraps.
+    CompletableFuture.anyOf(done, loop.cutoff).join();
+    if (done.isDone()) {
+      return;
+    }
+    table.abort();
+    synchronized (interrupts) {
+      if (isInHandlers) { // elsewhere, an interrupt could close the file of an embedded database
+        thread.interrupt();
+      }
+    }
+    Time.await(done, Time.now() + ROLLBACK_MS);
+  }
+
+  private void follow() {
+    try {
+      boolean isConnected = true;
+      do {
+        stepUntilError(isConnected);
+        isConnected = false;
+      } while (!loop.isStopped());
+      done.complete(null);
+    } catch (RuntimeException | Error e) {
+      Session.LOG.error("the read model {} has ended", name, e);
+      done.completeExceptionally(e);
+    }
+  }
+
+  private void stepUntilError(boolean isConnected) {
+    try (ModelTable opened = isConnected ? table : connect(model.address)) {
+      table = opened;
+      while (!loop.isStopped()) {
+        step();
+      }
+    } catch (RestoredException e) {
+      waitOut("the store was restored or replaced, and lacks events of its tables: call reset", e);
+    } catch (RefusedException | ModelTable.Misuse e) {
+      throw e;
+    } catch (BatchFailure e) {
+      waitOut(e.getMessage(), e.getCause());
+    } catch (SQLException | RuntimeException e) {
+      waitOut("a database has failed", e);
+    }
+  }
+
+  private void waitOut(String reason, Throwable cause) {
+    if (loop.isStopped()) {
+      return;
+    }
+    try {
+      Session.LOG.warn("the read model {} waits, because {}", name, reason, cause);
+    } catch (RuntimeException | StackOverflowError e) { // the exception can't describe itself
+      Session.LOG.warn("the read model {} waits, because {}", name, reason);
+    }
+    count = Math.max(count / 2, 1); // a shorter transaction may get through
+    sleep(pauseMs);
+    pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX);
+  }
+
+  private void step() throws SQLException, BatchFailure {
+    ModelRow row = table.read().orElse(null);
+    if (row == null) {
+      model.feed.confirm(ModelRow.NEW, Time.NEVER, loop::isStopped); // a refusal leaves no row
+      table.create();
+      return;
+    }
+    if (row.isTorn()) {
+      throw new BatchFailure(
+          "a handler has committed: call reset, unless another instance is running setup", null);
+    }
+    Page<E> page =
+        row.isNew()
+            ? new Page<>(List.of(), List.of(), ModelRow.START, true)
+            : model.feed.next(name, row, count, isCaughtUp, loop::isStopped);
+    isCaughtUp = !page.hasMore();
+    boolean isNews = row.isNew() || Reply.leadingNumber(page.checkpoint()) != row.position();
+    if (!isNews) {
+      pauseMs = PAUSE_MS_MIN;
+    } else if (!loop.isStopped()) {
+      ModelRow marked = row.marked();
+      if (fence(row, marked)) {
+        store(row, marked, page);
+      } else {
+        standBy();
+      }
+    }
+  }
+
+  private boolean fence(ModelRow row, ModelRow marked) throws SQLException {
+    try {
+      return table.lock(row, marked);
+    } catch (SQLException e) {
+      if (!ModelTable.isContended(e)) {
+        throw e;
+      }
+      return false;
+    }
+  }
+
+  private void standBy() throws SQLException {
+    table.sql.rollback();
+    Optional<ModelRow> last;
+    Optional<ModelRow> seen = table.read();
+    do {
+      last = seen;
+      sleep(STANDBY_MS);
+      seen = table.read();
+    } while (!seen.equals(last) && !loop.isStopped());
+  }
+
+  private void store(ModelRow row, ModelRow marked, Page<E> page)
+      throws SQLException, BatchFailure {
+    Batch.Item<E> current = null;
+    try {
+      setInHandlers(true);
+      try {
+        if (row.isNew()) {
+          model.setup.run(table.sql);
+        }
+        for (Batch.Item<E> item : page.items()) {
+          current = item;
+          handle(item);
+        }
+        current = null;
+      } finally {
+        setInHandlers(false);
+      }
+      throwIfCutOff();
+      if (!table.replace(marked, row.movedTo(page.checkpoint()))) {
+        throw new IllegalStateException("a handler must not end the transaction");
+      }
+      table.sql.commit();
+    } catch (Throwable thrown) {
+      onFailure(row, marked, page, current, thrown);
+      return;
+    }
+    count = Math.min(row.isNew() ? count : 2 * count, Cursor.PAGE_EVENTS);
+    pauseMs = PAUSE_MS_MIN;
+  }
+
+  private void handle(Batch.Item<E> item) throws Exception {
+    throwIfCutOff();
+    if (item instanceof Event<E> event) {
+      model.apply.handle(table.sql, event);
+    } else {
+      model.erase.handle(table.sql, (Batch.Erasure<E>) item);
+    }
+  }
+
+  /**
+   * Rolls back. If the page has earlier transactions of the store than the item's, the next step
+   * takes only those. Otherwise the failure is recorded, unless the connection is lost, which is
+   * not the item's fault.
+   */
+  private void onFailure(
+      ModelRow row, ModelRow marked, Page<E> page, Batch.Item<E> item, Throwable thrown)
+      throws SQLException, BatchFailure {
+    var failure = new BatchFailure(describe(row, item), thrown);
+    table.rollBackAfter(failure);
+    int before = item == null ? 0 : page.rowsBefore(item);
+    if (before > 0 && before < count) {
+      count = before;
+      return;
+    }
+    Long position = item instanceof Event ? item.position() : null;
+    ModelRow failing = loop.cutoff.isDone() ? row : row.failing(thrown, position);
+    if (row.isNew() && table.sql.getMetaData().dataDefinitionCausesTransactionCommit()) {
+      // This setup has committed its mark, and has run without the lock. It may even have dropped
+      // tables that another instance was filling after a reset, so all must begin anew.
+      table.overwrite(failing);
+    } else if (!table.lock(row, failing) && row.isNew()) {
+      table.replace(marked, failing); // a setup may run again, even if it has committed
+    }
+    table.sql.commit();
+    throw failure;
+  }
+
+  private static String describe(ModelRow row, Batch.Item<?> item) {
+    if (item == null) {
+      return row.isNew() ? "setup has failed" : "its transaction has failed after the handlers";
+    }
+    return "%s has failed in %s, at the position %d"
+        .formatted(item instanceof Event ? "apply" : "erase", item.stream(), item.position());
+  }
+
+  /** An interrupt is meant only for the handlers, and must not keep the rollback from working. */
+  private void setInHandlers(boolean isInside) {
+    synchronized (interrupts) {
+      isInHandlers = isInside;
+      Thread.interrupted(); // clears it
+    }
+  }
+
+  private void throwIfCutOff() {
+    if (loop.cutoff.isDone()) {
+      throw new CancellationException("the shutdown's time is over");
+    }
+  }
+
+  private void sleep(long ms) {
+    Time.await(loop.stop, Time.now() + ms);
+  }
+}
