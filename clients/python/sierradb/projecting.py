@@ -13,12 +13,13 @@ communicate are generators, whose driver does the I/O. A loop's `goes_on` turns 
 stops it."""
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
 from . import older
 from .effects import Operation, Sleep
 from .errors import UnavailableError, UnsupportedError
+from .filters import Filter
 from .loops import Stop
 from .model import Batch, Erasure, Event, Word
 from .nodes import as_map
@@ -40,6 +41,34 @@ class ProjectOptions:
     name: str | None
     whole_transactions: bool
     stop: Stop | None
+    types: Iterable[str] = ()
+    tags: Iterable[str] = ()
+    match: Iterable[str] = ()
+
+
+def check_key(key: str) -> None:
+    """Refuses a key that doesn't span streams, and a list of keys."""
+    if not isinstance(key, str):
+        raise TypeError(
+            f"a projection reads one key, not a {type(key).__name__}. For several categories or types, read $all "
+            'with a filter, such as match=["order-*", "invoice-*"] or types=["Placed", "Paid"]'
+        )
+    if not is_ordered(key):
+        raise ValueError(f"a projection reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not {key!r}")
+
+
+def items_of(rows: list[Event], key: str, conditions: Filter, *, erasures: bool = True) -> list[Event | Erasure]:
+    """Replaces records of the deletion log by erasures, except those of streams that the key or the filter rules out.
+
+    Column 8 of a row is the stream's name."""
+    items: list[Event | Erasure] = []
+    for row in rows:
+        if row._row[8] != b"$deletions":  # `stream` would derive a partition key
+            items.append(row)
+        elif erasures:
+            in_key = (erasure for erasure in erasures_in(row) if older.may_have(key, erasure.stream))
+            items += (erasure for erasure in in_key if conditions.may_have(erasure.stream))
+    return items
 
 
 def erasures_in(record: Event) -> Iterator[Erasure]:
@@ -95,8 +124,8 @@ class Projection:
     """Reads a projection's batches. It keeps the full checkpoint, even if the caller stores only the position."""
 
     def __init__(self, session: Session, key: str, after: int | str, options: ProjectOptions) -> None:
-        if not is_ordered(key):
-            raise ValueError(f"a projection reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not {key!r}")
+        check_key(key)
+        self._filter = Filter(key, options.types, options.tags, options.match)
         self._key, self._after, self._checkpoint, self._options = key, after, str(after or 0), options
         if after != NOW and not self._checkpoint.partition("@")[0].isdecimal():
             raise ValueError(f'expected a batch\'s full_checkpoint, "0" for the start, or "now", not {after!r:.100}')
@@ -129,9 +158,9 @@ class Projection:
 
     def _read(self, count: int, *block: Word) -> Operation[Batch]:
         """Reads one page. If the server refuses checkpoints, the session notes that, and the call to itself takes the
-        older path. That path has neither full checkpoints nor whole transactions."""
+        older path. That path has no full checkpoints, whole transactions or filters."""
         session, options = self._session, self._options
-        has_older_path = "@" not in self._checkpoint and not options.whole_transactions
+        has_older_path = "@" not in self._checkpoint and not options.whole_transactions and not self._filter.words
         if has_older_path and not session.offers("checkpoints"):
             rows, end, has_more = yield from older.read_page(
                 session, self._key, int(self._checkpoint), block, erasures=options.erasures
@@ -147,6 +176,7 @@ class Projection:
             "COUNT",
             count,
             *block,
+            *self._filter.words,
             *ALL_FIELDS,
         ]
         words += ["DELETIONS"] * options.erasures + ["WHOLE"] * options.whole_transactions
@@ -171,15 +201,7 @@ class Projection:
         )
 
     def _batch_of(self, rows: list[Event], checkpoint: str, *, has_more: bool) -> Batch:
-        """Replaces records of the deletion log by erasures, except those of streams outside the key's category.
-
-        Column 8 of a row is the stream's name."""
-        items: list[Event | Erasure] = []
-        for row in rows:
-            if row._row[8] != b"$deletions":  # `stream` would derive a partition key
-                items.append(row)
-            elif self._options.erasures:
-                items += (erasure for erasure in erasures_in(row) if older.may_have(self._key, erasure.stream))
+        items = items_of(rows, self._key, self._filter, erasures=self._options.erasures)
         batch = Batch(items, position_of(checkpoint), not has_more)
         batch.full_checkpoint = checkpoint
         return batch
