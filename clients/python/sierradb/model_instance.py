@@ -1,0 +1,224 @@
+"""Runs one instance of a read model, which applies the store's events and erasures to the application's tables.
+
+Each step reads the model's row, fetches the batch after its checkpoint, and then applies that in one transaction:
+
+1. It replaces the checkpoint by a random mark. That locks the row, and fails if another instance has moved it.
+2. It calls the handlers.
+3. It replaces the mark by the new checkpoint, and commits. That fails if a handler has ended the transaction.
+
+The row is the only state. So a lost connection, an unanswered commit and a second instance all take the same path: the
+instance connects again, and goes on from what the row says. It ends by itself only after a misuse or a refusal by the
+store, or if its very first connection fails.
+
+The methods are generators of effects. The client runs `run` and then closes the `table`, and runs `await_cutoff` beside
+them. The cutoff is the time at which a shutdown stops waiting for the batch."""
+
+import contextlib
+import inspect
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import InvalidStateError
+from typing import Any, NamedTuple
+
+from .effects import Call, Operation, Sleep, Wait
+from .errors import RefusedError, RestoredError
+from .loops import Ending, Stop
+from .model import Erasure, Event, Word
+from .model_source import Page, Source
+from .model_table import Row, Table
+from .projecting import position_of
+from .reading import BLOCK_MS, PAGE_EVENTS, logger
+from .sql import MisuseError, WatchedCursor, call
+
+FIRST_BATCH_EVENTS = 100
+PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 5.0
+# An instance that has lost a batch to another one stands by until the row has rested for this long.
+STANDBY_S = 1.0
+# How often a pause looks for a stop.
+TICK_S = 0.05
+
+
+class Handlers(NamedTuple):
+    """The application's functions. Each takes a cursor, and the last two an event or an erasure as well."""
+
+    setup: Callable[..., Any]
+    apply: Callable[..., Any]
+    erase: Callable[..., Any]
+
+
+class BatchError(Exception):
+    """A batch has failed, and that is logged. Unlike its cause, which may be any error, it never ends the instance."""
+
+
+def check_result(result: object) -> None:
+    """Refuses a handler's result that stands for work which hasn't been done."""
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError("the handler is a generator, so its body hasn't run: remove its `yield`")
+    if inspect.isawaitable(result):
+        if inspect.iscoroutine(result):
+            result.close()
+        raise TypeError("the handler's result must be awaited: await it in the handler, which needs AsyncClient")
+
+
+class Instance:
+    """One running instance. `started` is done once it has tried its database, and `done` once it has ended."""
+
+    def __init__(self, name: str, source: Source, table: Table, handlers: Handlers, stop: Stop | None) -> None:
+        self._name, self._source, self.table, self._handlers = name, source, table, handlers
+        self.loop = source.session.loops.begin(stop, follows=True)
+        self.started, self.done = Ending(), Ending()
+        self.done.set_running_or_notify_cancel()
+        self._count, self._pause_s = FIRST_BATCH_EVENTS, 0.0
+        self._is_caught_up = self._is_in_batch = False
+        self._error: Exception | None = None
+
+    def run(self) -> Operation[None]:
+        """Applies batches until the instance is stopped, and waits through any outage."""
+        try:
+            yield from self.table.connect()
+            while self.loop.goes_on():
+                try:
+                    yield from self._follow()
+                except Exception as error:
+                    if isinstance(error, MisuseError | RefusedError) and not isinstance(error, RestoredError):
+                        raise
+                    yield from self._recover(error)
+        except Exception as error:
+            logger.exception("the read model %s has ended", self._name)
+            self._error = error
+
+    def await_cutoff(self) -> Operation[None]:
+        """Returns when the instance has ended, or at a shutdown's cutoff."""
+        yield Wait(self.loop.may_end, threading.TIMEOUT_MAX)
+        yield Wait(self.done, min(max(self.loop.cutoff - time.monotonic(), 0), threading.TIMEOUT_MAX))
+
+    def end(self) -> None:
+        """Tells the owner and a waiting shutdown that the instance has ended. Further calls do nothing."""
+        with contextlib.suppress(InvalidStateError):
+            self.done.set_exception(self._error) if self._error else self.done.set_result(None)
+        self._note_start()
+        self.loop.end(is_clean=not self._is_in_batch)
+        self.loop.wake()
+
+    def _note_start(self) -> None:
+        with contextlib.suppress(InvalidStateError):
+            self.started.set_result(None)
+
+    def _follow(self) -> Operation[None]:
+        """Takes steps on one connection."""
+        row = yield from self.table.read()
+        yield from self.table.probe()
+        self._note_start()
+        while self.loop.goes_on():
+            yield from self._step(row)
+            if self.loop.goes_on():
+                row = yield from self.table.read()
+
+    def _recover(self, error: Exception) -> Operation[None]:
+        """Drops the connection, and pauses. The next batch is smaller, since a shorter transaction may get through."""
+        yield from self.table.close()
+        self._is_in_batch = self._is_caught_up = False
+        self._note_start()
+        if isinstance(error, RestoredError):
+            logger.error("the read model %s waits for `reset`: %s", self._name, error)
+        elif self.loop.goes_on() and not isinstance(error, BatchError):
+            logger.warning("the read model %s waits: %s: %s", self._name, type(error).__name__, error)
+        self._count = max(self._count // 2, 1)
+        self._pause_s = min(2 * self._pause_s + PAUSE_S_MIN, PAUSE_S_MAX)
+        yield from self._sleep(self._pause_s)
+
+    def _step(self, row: Row | None) -> Operation[None]:
+        if row is None:
+            # The row fixes the filter for good, so the server must have accepted that.
+            yield from self._source.confirm("0", retries=self.loop.goes_on)
+            yield from self.table.insert()
+        elif row.is_torn:
+            raise RuntimeError("a handler has committed a part of a batch. Unless it is still running, call `reset`")
+        elif row.is_new:
+            self._is_caught_up = False
+            yield from self._transact(row, Page([], [], "0", has_more=True))
+        else:
+            page = yield from self._fetch(row)
+            if position_of(page.checkpoint) > row.position and self.loop.goes_on():
+                yield from self._transact(row, page)
+            self._pause_s = 0
+
+    def _fetch(self, row: Row) -> Operation[Page]:
+        """Returns the next page with items. One without, which only moves the checkpoint, comes after BLOCK_MS, or on
+        catching up. So a busy store causes few writes in a model that has no part in it."""
+        after, skips, until = row.checkpoint, set(row.skips), time.monotonic() + BLOCK_MS / 1000
+        while True:
+            blocks = self._is_caught_up
+            options: list[Word] = ["COUNT", self._count, "WHOLE", "READER", self._name]
+            options += ("BLOCK", max(round(1000 * (until - time.monotonic())), 1)) if blocks else ()
+            page = yield from self._source.page(
+                after,
+                skips,
+                *options,
+                deadline=None if blocks else self._source.session.deadline(),
+                is_pooled=not blocks,
+                retries=self.loop.goes_on,
+            )
+            after, self._is_caught_up = page.checkpoint, not page.has_more
+            if page.items or (self._is_caught_up and not blocks) or time.monotonic() >= until:
+                return page
+
+    def _transact(self, row: Row, page: Page) -> Operation[None]:
+        """Applies a page, or runs `setup` for a new row. At the cutoff, it leaves the transaction to be rolled back."""
+        table, handlers, loop = self.table, self._handlers, self.loop
+        if not (mark := (yield from table.claim(row))):
+            yield from self._stand_by(row)
+            return
+        self._is_in_batch, item = True, None
+        try:
+            cursor = yield from call(table.link.connection.cursor)
+            watched = WatchedCursor(cursor) if table.link.database.links.is_async else None
+            for item in [None] if row.is_new else page.items:
+                if item is None:
+                    result = yield Call(handlers.setup, None, (watched or cursor,), is_isolated=True)
+                else:
+                    handler = handlers.erase if isinstance(item, Erasure) else handlers.apply
+                    result = yield Call(handler, None, (watched or cursor, item), is_isolated=True)
+                if result is not None and result is not cursor:
+                    check_result(result)
+                if watched:
+                    watched.check_awaited()
+                if loop.is_stopped and time.monotonic() >= loop.cutoff:
+                    return
+            item = None
+            yield from call(cursor.close)  # In SQLite, a query that a handler hasn't read to its end keeps a lock.
+            yield from table.advance(mark, page.checkpoint)
+            self._count = min(2 * self._count, PAGE_EVENTS) if page.items else self._count
+        except Exception as error:
+            yield from self._fail(row, mark, page, item, error)
+        self._is_in_batch = False
+
+    def _fail(self, row: Row, mark: str, page: Page, item: Event | Erasure | None, error: Exception) -> Operation[None]:
+        """Rolls a failed batch back. If other items precede the failing one, the next batch has only those. Otherwise
+        the failure is recorded. Only an event's position is, because an erasure must never be skipped."""
+        place = "in its transaction" if not row.is_new else "in `setup`"
+        if item:
+            place = f"at the {'erasure' if isinstance(item, Erasure) else 'event'} {item.position}, of {item.stream}"
+        logger.error("the read model %s has failed %s", self._name, place, exc_info=error)
+        yield from self.table.link.rollback()  # It raises if the connection is lost, which is no item's failure.
+        earlier = sum(one.position < item.position for one in page.rows) if item else 0
+        if 0 < earlier < self._count:
+            self._count, self._is_caught_up = earlier, False
+            return
+        yield from self.table.note_failure(row, mark, error, item.position if isinstance(item, Event) else None)
+        raise BatchError from error
+
+    def _stand_by(self, row: Row) -> Operation[None]:
+        """Waits while another instance moves the checkpoint, so that the two don't fetch each batch twice."""
+        self._is_caught_up = False
+        while self.loop.goes_on():
+            last, row = row, (yield from self.table.read()) or Row()
+            if row.is_new or row.checkpoint == last.checkpoint:
+                return
+            yield from self._sleep(STANDBY_S)
+
+    def _sleep(self, seconds: float) -> Operation[None]:
+        until = time.monotonic() + seconds
+        while self.loop.goes_on() and (left := until - time.monotonic()) > 0:
+            yield Sleep(min(left, TICK_S))
