@@ -17,9 +17,12 @@ from .errors import (
 from .folding import Snapshots
 from .hooks import Hooks
 from .model import Batch, Erased, Erasure, Event, Group, NewEvent, Outcome, Query, Versions
+from .model_watching import ModelStatus, ModelTimeoutError
+from .read_models import AsyncReadModel, ReadModel
 
 __all__ = [
     "AsyncClient",
+    "AsyncReadModel",
     "AsyncView",
     "Batch",
     "Client",
@@ -32,10 +35,13 @@ __all__ = [
     "Event",
     "Group",
     "Hooks",
+    "ModelStatus",
+    "ModelTimeoutError",
     "NewEvent",
     "Outcome",
     "Park",
     "Query",
+    "ReadModel",
     "RefusedError",
     "RestoredError",
     "RetryLater",

@@ -15,7 +15,7 @@ import inspect
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from concurrent.futures import Future
-from typing import Any, Self
+from typing import Any, Self, Unpack
 from uuid import UUID
 
 from . import committing, deciding, erasing, folding, recalling
@@ -23,14 +23,17 @@ from .asynchronous_connections import Connections
 from .blocking import Decided
 from .decision import Decision
 from .effects import Call, Command, Effect, Operation, Send, Sleep, T
+from .filters import Filter
 from .folding import Snapshots
 from .hooks import Hooks
 from .loops import Stop
 from .model import Batch, Erased, Event, Group, NewEvent, Outcome, Query, Versions
 from .nodes import Nodes
 from .projecting import Projection, ProjectOptions, Subscription
+from .read_models import AsyncReadModel, Definition, ModelOptions
 from .reading import Cursor
 from .session import Session
+from .sql import Links
 from .working import GIVE_BACK_S, Worker, WorkOptions
 
 
@@ -72,6 +75,7 @@ class AsyncClient:
     ) -> None:
         self._session = Session(Nodes(urls or ["redis://localhost:9090"], options, routes=routes), timeout, hooks)
         self._connections = self._session.places.lanes = Connections(idle_timeout)
+        self._links = Links(self._session, is_async=True)
         self._workers: set[asyncio.Task[None]] = set()  # an event loop keeps only weak references to its tasks
 
     async def read(
@@ -82,14 +86,18 @@ class AsyncClient:
         backwards: bool = False,
         limit: int | None = None,
         linearizable: bool = True,
+        types: Iterable[str] = (),
+        tags: Iterable[str] = (),
+        match: Iterable[str] = (),
     ) -> AsyncIterator[Event]:
         """Yields the events of a stream, a query or a source such as `$all`, page by page.
 
         `after` is exclusive: a version for a stream, and otherwise a position. Unless it is `linearizable`, a read may
-        lack the newest events."""
+        lack the newest events. `types`, `tags` and `match` filter a `$` source."""
         cursor = Cursor(source, after, backwards=backwards, limit=limit, linearizable=linearizable)
+        words = Filter(source, types, tags, match).words if types or tags or match else ()
         while cursor.has_more:
-            for event in await self.run(cursor.page(self._session)):
+            for event in await self.run(cursor.page(self._session, *words)):
                 yield event
 
     async def append(
@@ -141,20 +149,29 @@ class AsyncClient:
         erasures: bool = True,
         name: str | None = None,
         whole_transactions: bool = False,
+        types: Iterable[str] = (),
+        tags: Iterable[str] = (),
+        match: Iterable[str] = (),
         stop: Stop | None = None,
     ) -> AsyncIterator[Batch]:
         """Yields batches of the events of a source such as `$all` after a checkpoint.
 
         Without `follow`, it ends once it has caught up. With `erasures`, batches also tell which events have lost their
-        content. Operators see the lag of a projection that has a `name`."""
-        projection = Projection(
-            self._session, key, after, ProjectOptions(follow, erasures, name, whole_transactions, stop)
-        )
+        content. Operators see the lag of a projection that has a `name`. Erasures ignore `types` and `tags`."""
+        options = ProjectOptions(follow, erasures, name, whole_transactions, stop, types, tags, match)
+        projection = Projection(self._session, key, after, options)
         try:
             while batch := await self.run(projection.next_batch()):
                 yield batch
         finally:
             projection.loop.end()
+
+    def read_model(self, name: str, connect: Callable[[], Any], **options: Unpack[ModelOptions]) -> AsyncReadModel:
+        """Defines a read model in SQL, whose `start` applies each event of `key` ($all) to its tables exactly once.
+
+        `connect` opens a new connection of aiosqlite or of psycopg's AsyncConnection. The handlers `setup(sql)`,
+        `apply(sql, event)` and `erase(sql, erasure)` await the calls of the cursor `sql`."""
+        return AsyncReadModel(self.run, Definition(self._links, name, connect, **options), self._workers)
 
     async def work(
         self,
@@ -219,11 +236,13 @@ class AsyncClient:
         try:
             return await self.run(self._session.loops.shut_down(timeout))
         finally:
+            await self.run(self._links.close())
             await self._connections.close()
 
     async def close(self) -> None:
         """Tells workers and projections to end, without waiting for them, and closes the idle connections."""
         self._session.loops.close()
+        await self.run(self._links.close())
         await self._connections.close()
 
     async def __aenter__(self) -> Self:
@@ -261,7 +280,8 @@ class AsyncClient:
         """Calls the application's function. For a worker's handler, which `is_isolated`, a stray BaseException becomes
         a RuntimeError, so that it fails only that event. An exit or the task's own cancellation passes."""
         try:
-            value = call.function(AsyncView(self, call.decision), *call.arguments)
+            views = () if call.decision is None else (AsyncView(self, call.decision),)
+            value = call.function(*views, *call.arguments)
             async with asyncio.timeout(call.seconds):
                 return await value if inspect.isawaitable(value) else value
         except BaseException as error:

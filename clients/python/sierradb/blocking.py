@@ -13,21 +13,24 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent import futures
-from typing import Any, Self
+from typing import Any, Self, Unpack
 from uuid import UUID
 
 from . import committing, deciding, erasing, folding, recalling
 from .blocking_connections import Connections
 from .decision import Decision
 from .effects import Call, Command, Effect, Operation, Send, Sleep, T
+from .filters import Filter
 from .folding import Snapshots
 from .hooks import Hooks
 from .loops import Stop
 from .model import Batch, Erased, Event, Group, NewEvent, Outcome, Query, Versions
 from .nodes import Nodes
 from .projecting import Projection, ProjectOptions, Subscription
+from .read_models import Definition, ModelOptions, ReadModel
 from .reading import Cursor
 from .session import Session
+from .sql import Links
 from .working import Worker, WorkOptions
 
 Decided = NewEvent | Iterable[NewEvent] | None
@@ -77,6 +80,7 @@ class Client:
     ) -> None:
         self._session = Session(Nodes(urls or ["redis://localhost:9090"], options, routes=routes), timeout, hooks)
         self._connections = Connections(idle_timeout)
+        self._links = Links(self._session, is_async=False)
 
     def read(
         self,
@@ -86,15 +90,19 @@ class Client:
         backwards: bool = False,
         limit: int | None = None,
         linearizable: bool = True,
+        types: Iterable[str] = (),
+        tags: Iterable[str] = (),
+        match: Iterable[str] = (),
     ) -> Iterator[Event]:
         """Yields the events of a stream, `$all`, `$ce-NAME`, `$et-TYPE`, `$tag-TAG` or a query, page by page.
 
         The `$` sources have all events, or those of one category of streams, one type or one tag. `after` is a version
         for a stream, and otherwise a position. It is exclusive in either direction. Unless it is `linearizable`, a read
-        may lack the newest events, but needs no quorum."""
+        may lack the newest events, but needs no quorum. `types`, `tags` and `match` filter a `$` source."""
         cursor = Cursor(source, after, backwards=backwards, limit=limit, linearizable=linearizable)
+        words = Filter(source, types, tags, match).words if types or tags or match else ()
         while cursor.has_more:
-            yield from self.run(cursor.page(self._session))
+            yield from self.run(cursor.page(self._session, *words))
 
     def append(
         self,
@@ -146,6 +154,9 @@ class Client:
         erasures: bool = True,
         name: str | None = None,
         whole_transactions: bool = False,
+        types: Iterable[str] = (),
+        tags: Iterable[str] = (),
+        match: Iterable[str] = (),
         stop: Stop | None = None,
     ) -> Iterator[Batch]:
         """Yields batches of the events of `$all`, or of a key like it, after a checkpoint.
@@ -153,16 +164,25 @@ class Client:
         Without `follow`, it ends once it has caught up. Raises RestoredError if the store no longer has all that lies
         before the checkpoint. Operators see the lag of a projection that has a `name`. With "now" as its checkpoint, it
         begins after the newest event. With `erasures`, batches also tell which events have lost their content. With
-        `whole_transactions`, they end between transactions where that is possible."""
-        projection = Projection(
-            self._session, key, after, ProjectOptions(follow, erasures, name, whole_transactions, stop)
-        )
+        `whole_transactions`, they end between transactions where that is possible. An event must have one of the
+        `types` and all `tags`, and its stream must fit a pattern of `match`. Erasures ignore `types` and `tags`."""
+        options = ProjectOptions(follow, erasures, name, whole_transactions, stop, types, tags, match)
+        projection = Projection(self._session, key, after, options)
         projection.loop.threads.add(threading.get_ident())
         try:
             while batch := self.run(projection.next_batch()):
                 yield batch
         finally:
             projection.loop.end()
+
+    def read_model(self, name: str, connect: Callable[[], Any], **options: Unpack[ModelOptions]) -> ReadModel:
+        """Defines a read model in SQL, whose `start` applies each event of `key` ($all) to its tables exactly once.
+
+        `connect` opens a new DB-API connection without autocommit. The handlers get a cursor: `setup(sql)` drops and
+        creates the tables, `apply(sql, event)` changes them, and `erase(sql, erasure)` deletes what erased events have
+        left. They may run again, and must not commit. `types`, `tags` and `match` filter as for `project`. After
+        `stall` (30) seconds without progress, the model counts as stalled."""
+        return ReadModel(self.run, Definition(self._links, name, connect, **options))
 
     def work(
         self,
@@ -236,11 +256,13 @@ class Client:
         try:
             return self.run(self._session.loops.shut_down(timeout))
         finally:
+            self.run(self._links.close())
             self._connections.close()
 
     def close(self) -> None:
         """Tells workers and projections to end, without waiting. A connection in use is closed after its reply."""
         self._session.loops.close()
+        self.run(self._links.close())
         self._connections.close()
 
     def __enter__(self) -> Self:
@@ -270,6 +292,8 @@ class Client:
             return self._connections.send(effect)
         if isinstance(effect, Call):
             try:
+                if effect.decision is None:
+                    return effect.function(*effect.arguments)
                 return effect.function(View(self, effect.decision), *effect.arguments)
             except BaseException as error:
                 # A worker's handler `is_isolated`: what it raises must fail only its event, unless a signal caused it.

@@ -62,7 +62,8 @@ class Wait(NamedTuple):
 class Call(NamedTuple):
     """Calls a function of the application with a view and these arguments. The result is the function's value.
 
-    The view is what the function reads through, and `decision` records those reads.
+    The view is what the function reads through, and `decision` records those reads. Without a decision, the
+    function gets no view.
 
     A coroutine is cancelled after `seconds`. If the call `is_isolated`, whatever it raises becomes an Exception, except
     for what a signal handler may raise, and the cancellation of its own task."""

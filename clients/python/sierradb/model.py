@@ -290,6 +290,11 @@ class Erased:
     count: int
     receipt: int | None
 
+    @property
+    def position(self) -> int:
+        """Always 0, for unknown: the server doesn't tell it. A read model's `wait_for` then waits for all events."""
+        return 0
+
 
 class Erasure(NamedTuple):
     """Events of this stream have lost their content, so a read model must drop what it took from them."""
@@ -297,6 +302,19 @@ class Erasure(NamedTuple):
     stream: str
     versions: Sequence[int]
     position: int
+
+    @property
+    def ranges(self) -> list[tuple[str, int, int]]:
+        """The stream, the first and the last version of each run of erased versions. A whole stream is one run.
+
+        They are the parameters of `executemany` for `… WHERE stream = ? AND version BETWEEN ? AND ?`."""
+        versions = self.versions
+        if isinstance(versions, range) and versions and versions.step == 1:
+            return [(self.stream, versions[0], versions[-1])]
+        listed = set(versions)
+        firsts = sorted(version for version in listed if version - 1 not in listed)
+        lasts = sorted(version for version in listed if version + 1 not in listed)
+        return [(self.stream, first, last) for first, last in zip(firsts, lasts, strict=True)]
 
 
 class BatchTuple(NamedTuple):

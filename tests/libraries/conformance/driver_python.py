@@ -14,7 +14,9 @@ import signal
 import sys
 import threading
 
+import driver_models
 from driven import Driven
+from driver_models import Strange
 from driver_values import decode, encode, encode_error
 from payments import Payments
 from sierradb import Client, Outcome, Park, RetryLater, Snapshots, UnavailableError, Versions, contention
@@ -22,12 +24,7 @@ from sierradb.contention import STALL_S
 from sierradb.loops import SIGNAL_S
 
 inboxes, clients, stops, numbers = {}, {}, collections.defaultdict(threading.Event), itertools.count()
-writing, services, exporters, shutdowns = threading.Lock(), {}, {}, []
-
-
-class Strange(BaseException):
-    def __str__(self):
-        raise self
+writing, services, exporters, shutdowns, models = threading.Lock(), {}, {}, [], {}
 
 
 def say(id, **line):
@@ -67,6 +64,16 @@ def call_back(id, view, *arguments):
          "unavailable": UnavailableError}[line["fail"]](line["with"])
 
 
+def ask_for_steps(id, *arguments):
+    """Announces a call of a read model's handler, and returns the steps that it must take."""
+    own = f"{id}.{next(numbers)}"
+    inbox = inboxes[own] = queue.SimpleQueue()
+    say(id, call=own, args=arguments)
+    steps = inbox.get()["steps"]
+    del inboxes[own]
+    return steps
+
+
 def connect(client, urls, options):
     """Creates a client. Three options are the suite's own: `turn_timeout` limits the wait behind a conflicting command,
     `tracing` records spans, and `release` adds that release of the service in payments.py."""
@@ -99,6 +106,11 @@ def result_of(client, do, args, options):
             return [[span.name, span.kind.name, f"{span.context.trace_id:032x}", f"{span.context.span_id:016x}",
                      span.parent and f"{span.parent.span_id:016x}", dict(span.attributes)]
                     for span in exporters[client].get_finished_spans()]
+        case "model_define":
+            models[args[0]] = driver_models.define(db, *args[1:], **options)
+            return None
+        case "model_wait_for" | "model_status" | "model_skip" | "model_reset":
+            return models[args[0]].call(do.removeprefix("model_"), *args[1:], **options)
         case "shut_down_on_sigterm":
             shutdowns.append(lambda: db.shutdown(**options))
             return None
@@ -115,6 +127,8 @@ def run(id, client, do, args, options):
     try:
         if do == "connect":
             result = connect(client, args, options)
+        elif do == "model_run":
+            result = models[args[0]].run(lambda *given: ask_for_steps(id, *given), stops[id])
         elif do in ("read", "project", "follow"):
             items, result = getattr(clients[client], do)(*args, **options), None
             while page := list(itertools.islice(items, inboxes[id].get().get("next", 0))):
