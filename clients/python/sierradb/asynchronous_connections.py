@@ -1,279 +1,260 @@
 """Sends the asyncio client's requests on redis-py's connections, and keeps the idle ones for reuse.
 
-A Send is one try of a pipeline on one node. It either has a connection to itself, or goes on a lane: a pipelined
-connection that many calls share. The caller limits the number of connections, and a lane keeps a Seat, its slot within
-that limit, until it ends. A connection belongs to the event loop that opened it, so there is a pool for each loop and
-node. A lane's key stands for the reads or the commits of one shard. A Send's `then` makes a second pipeline from the
-first one's replies, for the same connection.
+A Send is one try of a pipeline on one node. It has a connection to itself, because replies come in order: on a shared
+one, a call that waits for a locked stream would hold up all behind it. A Send's `then` makes a second pipeline from the
+first one's replies, for the same connection. A connection belongs to the event loop that opened it, so each loop has
+its own pool, and its own queues for `max_connections`. A loop that isn't running thus takes nothing from the others.
 
-An unshared connection is closed if its exchange fails or is cancelled, so no unread reply reaches the next call. A
-failure to connect raises NotSentError, which tells the session that the commands have had no effect."""
+A connection is closed if its exchange fails or is cancelled, so no unread reply reaches the next call. A failure to
+connect raises NotSentError, which tells the session that the commands have had no effect.
+
+After the login, redis-py's timeout is off, since it limits a whole transfer instead of its silence. This file uses its
+private names `_reader`, `_writer` and `_connection_arguments`, for which pyproject.toml bounds its version."""
 
 import asyncio
-import contextlib
-import functools
 import math
-import ssl
+import os
 import time
-from collections.abc import Hashable, Sequence
+from collections import defaultdict
+from collections.abc import Sequence
 from typing import Any
 
 import redis
 import redis.asyncio
 
-from .blocking_connections import SWEEPS_PER_IDLE_TIME, checked_idle_s, failure_of_lookup, lookup_s_of
-from .effects import Command, Node, NotSentError, Send
-from .lane import Lane
-from .queues import Seat
+from .addresses import Node
+from .effects import Command, NotSentError, Send
+from .queues import Queues
+from .transfers import (
+    GREETING,
+    PIECE_BYTES,
+    TIMEOUTS,
+    checked_idle_s,
+    limit_unsent,
+    lookup_timeout_of,
+    pack,
+    pieces_of,
+    timeout_of,
+)
+
+
+class Connection:
+    """One of redis-py's connections, which a timer closes when it is silent or idle for too long, or at a deadline.
+
+    A timer for each request would cost more than the request's own work. So a pending timer is kept if it isn't too
+    late, and it sets the next one if it turns out to be early."""
+
+    def __init__(self, node: Node, inner: Any) -> None:
+        self._node, self._inner, self._transport = node, inner, inner._writer.transport
+        self._can_read = getattr(inner, "can_read", None) or inner.can_read_destructive  # of older redis-py
+        self._opened_at = self._heard_at = time.monotonic()
+        self._silence_s = self._until = self._timer_at = math.inf
+        self._timer: asyncio.TimerHandle | None = None
+        self._has_timed_out = False
+        self._feed, inner._reader.feed_data = inner._reader.feed_data, self._on_data
+        inner.socket_timeout = None
+        self._transport.set_write_buffer_limits(PIECE_BYTES)
+        limit_unsent(self._transport.get_extra_info("socket"))
+
+    async def is_usable(self) -> bool:
+        """Tells whether this idle connection is open at both ends, and needn't be renewed."""
+        try:
+            return self._opened_at >= self._node.renewed_at and not (
+                await self._can_read() or self._transport.is_closing()
+            )
+        except (redis.RedisError, OSError):
+            return False
+
+    def limit(self, silence_s: float, until: float = math.inf) -> None:
+        """From now on, closes the connection after this much silence, or at the time `until`."""
+        self._heard_at, self._silence_s, self._until = time.monotonic(), silence_s, until
+        if until < self._timer_at or self._heard_at + silence_s < self._timer_at:
+            self._watch()
+
+    async def exchange(self, commands: Sequence[Command]) -> list[Any]:
+        """Sends a pipeline and reads all replies. After an error it sends UNWATCH, or the server would keep watches."""
+        inner = self._inner
+        data = pack(commands, inner.encoder)
+        if inner.health_check_interval:
+            await inner.check_health()
+        if len(data) <= PIECE_BYTES:
+            self._write(data)
+        else:
+            await self._upload(data)
+        replies, has_failed = [], False
+        for _ in commands:
+            try:
+                replies.append(await inner.read_response(disconnect_on_error=False))
+            except redis.ResponseError as error:
+                replies.append(error)
+                has_failed = True
+        if has_failed and len(commands) > 1:
+            await self.exchange([["UNWATCH"]])
+        return replies
+
+    def fail(self, error: BaseException) -> None:
+        """Closes the connection after an error. Raises redis.TimeoutError if the timer has caused that error."""
+        self.close()
+        if self._has_timed_out and isinstance(error, redis.ConnectionError):
+            self._node.renew_connections()
+            raise redis.TimeoutError(f"no reply in time from {self._node.ip}") from None
+
+    def close(self) -> None:
+        """Closes the connection without waiting, and drops what is still unsent. A call that uses it fails."""
+        if self._timer:
+            self._timer.cancel()
+        if not self._transport.is_closing():
+            self._transport.abort()
+        self._inner._writer = None  # redis-py would warn of a connection that it hasn't closed itself
+
+    def _on_data(self, data: bytes) -> None:
+        self._heard_at = time.monotonic()
+        self._feed(data)
+
+    def _write(self, data: bytes | memoryview) -> None:
+        """Writes past redis-py, which would reopen a closed connection without the greeting."""
+        if self._transport.is_closing():
+            raise redis.ConnectionError("the connection was closed")
+        self._transport.write(data)
+
+    async def _upload(self, data: bytes) -> None:
+        writer = self._inner._writer
+        for piece in pieces_of(data):
+            self._write(piece)
+            try:
+                await writer.drain()
+            except OSError as error:
+                raise redis.ConnectionError(f"the connection has failed during the request: {error}") from error
+            self._heard_at = time.monotonic()
+
+    def _watch(self) -> None:
+        if self._timer:
+            self._timer.cancel()
+        self._timer_at = min(self._heard_at + self._silence_s, self._until)
+        if self._timer_at < math.inf:
+            self._timer = asyncio.get_running_loop().call_later(self._timer_at - time.monotonic(), self._on_timer)
+
+    def _on_timer(self) -> None:
+        if time.monotonic() < min(self._heard_at + self._silence_s, self._until):
+            self._watch()
+        else:
+            self._has_timed_out = True
+            self.close()
 
 
 class Pool:
-    """The connections of one event loop to one node."""
+    """The idle connections of one event loop, and its queues for them."""
 
-    def __init__(self, node: Node) -> None:
-        self.node = node
-        self.idle: list[Any] = []
-        self.lanes: dict[Hashable, tuple[Lane, Seat]] = {}
-        self.calls = 0  # those that are under way
-
-    def open_lane(self, key: Hashable, seat: Seat) -> Lane | None:
-        """Returns a new lane, or None if the key has one or no call is under way.
-
-        Lanes take at most half of the node's connections, so that the rest remain for other requests."""
-        places = self.node.options["max_connections"] or math.inf
-        if key in self.lanes or not self.calls or 2 * (len(self.lanes) + 1) > places:
-            return None
-        lane = Lane(unconnected(self.node), self._connect_lane, functools.partial(self._on_lane_end, key))
-        self.lanes[key] = lane, seat
-        return lane
-
-    def close_unused(self, oldest: float = math.inf) -> None:
-        """Closes the idle connections that were last used before this time."""
-        for connection in [one for one in self.idle if one.idle_since < oldest]:
-            self.idle.remove(connection)
-            drop(connection)
-        for lane, _ in list(self.lanes.values()):
-            if lane.is_idle() and lane.heard_at < oldest:
-                lane.end()
-
-    def on_silence(self, connection: Any) -> None:
-        """Closes the idle connections after a timeout.
-
-        A firewall may have dropped them too, and each would cost another timeout."""
-        self.node.addresses.on_failure(connection.address)
-        self.close_unused()
-
-    async def _connect_lane(self, own: Any) -> Any:
-        return await reuse([own] if own else self.idle) or await connect(self.node)
-
-    def _on_lane_end(self, key: Hashable, connection: Any, error: BaseException | None) -> None:
-        self.lanes.pop(key)[1].leave()
-        if connection:
-            drop(connection)
-            if isinstance(error, redis.TimeoutError):
-                self.on_silence(connection)
+    def __init__(self) -> None:
+        self.idle: dict[Node, list[Connection]] = defaultdict(list)  # the one that was used last is at the end
+        self.queues = Queues()
 
 
 class Connections:
     """All pools of a client. An ended loop's connections can't be closed, and are left to the garbage collector."""
 
     def __init__(self, idle_s: float | None) -> None:
-        self._pools: dict[asyncio.AbstractEventLoop, dict[Node, Pool]] = {}
-        self._swept: set[asyncio.AbstractEventLoop] = set()  # the loops with a pending timer
+        self._pools: dict[asyncio.AbstractEventLoop, Pool] = {}
         self._idle_s = checked_idle_s(idle_s)
         self._is_closed = False
 
-    def is_in_use(self, node: Node) -> bool:
-        """Tells whether the node has a lane or a call under way."""
-        pool = self._pool_of(node)
-        return bool(pool.calls or pool.lanes)
-
-    def count(self, node: Node) -> int:
-        """Counts the node's lanes."""
-        return len(self._pool_of(node).lanes)
-
-    def find(self, node: Node, key: Hashable) -> Lane | None:
-        """Returns the key's lane if it can take another call, and otherwise None."""
-        lane, _ = self._pool_of(node).lanes.get(key, (None, None))
-        return lane if lane and lane.admits() else None
-
-    def open(self, node: Node, key: Hashable, seat: Seat) -> Lane | None:
-        """Returns a new lane for the key, or None if there should be none."""
-        return self._pool_of(node).open_lane(key, seat)
+    def queues(self) -> Queues:
+        """Returns the queues in which this loop's calls wait for a connection. A forked process gets a new pool."""
+        pool = self._pool()
+        if pool.queues.pid != os.getpid():
+            pool = self._pools[asyncio.get_running_loop()] = Pool()
+        return pool.queues
 
     async def send(self, send: Send) -> list[Any]:
         """Carries out one try, and returns its replies. Error replies are among them as values."""
-        pool = self._pool_of(send.node)
-        pool.calls += 1
+        idle = self._pool().idle[send.node]
+        connection = await reuse(idle) or await connect(send)
+        connection.limit(timeout_of(send, "socket_timeout") or math.inf, send.until)
         try:
-            return await (send_shared(send) if send.lane else send_alone(send, pool))
-        finally:
-            pool.calls -= 1
-            if self._is_closed:
-                pool.close_unused()
-            else:
-                self._set_timer()
+            replies = await connection.exchange(send.commands)
+            replies = await connection.exchange(send.then(replies)) if send.then else replies
+        except BaseException as error:
+            connection.fail(error)
+            raise
+        if self._is_closed:
+            connection.close()
+        else:
+            connection.limit(self._idle_s)
+            idle.append(connection)
+        return replies
 
     async def close(self) -> None:
         """Closes this loop's idle connections. From now on, no connection stays open after its reply."""
         self._is_closed = True
-        for pool in list(self._of_loop().values()):
-            while pool.idle:
-                with contextlib.suppress(redis.TimeoutError):
-                    await pool.idle.pop().disconnect()
-            pool.close_unused()
+        for idle in self._pool().idle.values():
+            while idle:
+                idle.pop().close()
         await asyncio.sleep(0)  # a transport closes its socket in the loop's next turn
 
-    def _set_timer(self) -> None:
-        loop = asyncio.get_running_loop()
-        if loop not in self._swept and self._idle_s < math.inf:
-            self._swept.add(loop)
-            loop.call_later(self._idle_s / SWEEPS_PER_IDLE_TIME, self._close_unused)
-
-    def _close_unused(self) -> None:
-        self._swept.discard(asyncio.get_running_loop())
-        pools = list(self._of_loop().values())
-        for pool in pools:
-            pool.close_unused(time.monotonic() - self._idle_s)
-        if any(pool.idle or pool.lanes for pool in pools):
-            self._set_timer()
-
-    def _pool_of(self, node: Node) -> Pool:
-        pools = self._of_loop()
-        return pools.get(node) or pools.setdefault(node, Pool(node))
-
-    def _of_loop(self) -> dict[Node, Pool]:
+    def _pool(self) -> Pool:
         loop = asyncio.get_running_loop()
         if loop not in self._pools:
             for ended in [other for other in list(self._pools) if other.is_closed()]:
-                self._swept.discard(ended)
-                for pool in self._pools.pop(ended, {}).values():
-                    for _, seat in pool.lanes.values():
-                        seat.leave()
-        return self._pools.setdefault(loop, {})
+                self._pools.pop(ended, None)
+            self._pools[loop] = Pool()
+        return self._pools[loop]
 
 
-def time_left(send: Send) -> asyncio.Timeout:
-    """Returns the time limit of one try."""
-    return asyncio.timeout(send.until - time.monotonic() if send.until < math.inf else None)
+def time_limit(seconds: float | None, until: float) -> asyncio.Timeout:
+    """Returns a limit that ends after these seconds, or at the time `until` if that is earlier."""
+    seconds = min(seconds or math.inf, until - time.monotonic())
+    return asyncio.timeout(seconds if seconds < math.inf else None)
 
 
-async def send_shared(send: Send) -> list[Any]:
-    """Sends the command on its lane."""
-    try:
-        async with time_left(send):
-            return [await send.lane.send(send.commands[0])]
-    except TimeoutError:
-        raise redis.TimeoutError("no reply before the deadline") from None
-
-
-async def send_alone(send: Send, pool: Pool) -> list[Any]:
-    """Sends the commands on a connection that serves no other call meanwhile."""
-    connection = None
-    try:
-        try:
-            async with time_left(send):
-                connection = await reuse(pool.idle) or await connect(send.node)
-                replies = await exchange(connection, send.commands)
-                replies = await exchange(connection, send.then(replies)) if send.then else replies
-        except TimeoutError:
-            raise redis.TimeoutError("no reply before the deadline") from None
-    except BaseException as error:
-        if connection:
-            await connection.disconnect(nowait=True)
-            if isinstance(error, redis.TimeoutError):
-                pool.on_silence(connection)
-        elif isinstance(error, redis.RedisError):
-            raise NotSentError from error
-        raise
-    connection.idle_since = time.monotonic()
-    pool.idle.append(connection)
-    return replies
-
-
-def drop(connection: Any) -> None:
-    """Closes a connection without waiting, as a timer must. redis-py has only private means for that."""
-    connection._close()
-    connection._reader = None
-
-
-async def reuse(idle: list[Any]) -> Any:
-    """Returns an idle connection that the server hasn't closed, or None."""
+async def reuse(idle: list[Connection]) -> Connection | None:
+    """Returns a usable idle connection, or None."""
     while idle:
         connection = idle.pop()
-        can_read = getattr(connection, "can_read", None) or connection.can_read_destructive  # of older redis-py
-        with contextlib.suppress(redis.RedisError, OSError):
-            if not await can_read():
-                return connection
-        await connection.disconnect(nowait=True)
+        if await connection.is_usable():
+            return connection
+        connection.close()
     return None
 
 
-def unconnected(node: Node, **more: Any) -> Any:
-    """Makes a connection object. For TLS, the node's options name redis-py's blocking class, which is replaced."""
-    tls: dict[str, Any] = {"connection_class": redis.asyncio.SSLConnection}
-    options = node.options | tls if "connection_class" in node.options else node.options
-    factory = redis.asyncio.ConnectionPool(**options, **more)
-    return factory.connection_class(**factory.connection_kwargs)
-
-
-async def connect(node: Node) -> Any:
-    """Tries the host's addresses in turn. An error after one is reached, such as a failed login, ends the search."""
+async def connect(send: Send) -> Connection:
+    """Returns a new connection to the Send's node, or raises NotSentError."""
+    host = send.node.host
     try:
-        async with asyncio.timeout(lookup_s_of(node)):
-            found = await asyncio.wrap_future(node.addresses.look_up(node.options["host"]))
-    except OSError as error:
-        raise failure_of_lookup(node, error) from error
-    *others, last = node.addresses.in_order(found)
-    for address in others:
-        reached: list[bool] = []
         try:
-            return await connect_to(node, address, reached)
-        except redis.RedisError as error:
-            if reached or isinstance(error.__context__, ssl.SSLError):
-                raise
-    return await connect_to(node, last, [])
+            async with time_limit(lookup_timeout_of(send), send.until):
+                await asyncio.wrap_future(host.look_up())
+        except OSError as error:
+            raise host.failure_of_lookup(error) from error
+        send.node.check_address()
+        return Connection(send.node, await log_in(send))
+    except redis.RedisError as error:
+        raise NotSentError from error
 
 
-async def connect_to(node: Node, address: str, reached: list[bool]) -> Any:
-    """Connects to one address and selects linearizable reads. `reached` gets an item once the socket is connected.
-
-    redis-py's private `_connection_arguments` is overridden meanwhile, so that it connects to this address but checks
-    the certificate against the host's name."""
-
-    async def greet(connection: Any) -> None:
-        reached.append(True)
-        await connection.on_connect()
-        await connection.send_command("ECONSISTENCY", "LINEARIZABLE")
-        await connection.read_response()
+async def log_in(send: Send) -> Any:
+    """Returns redis-py's connection to the node's address. A certificate is checked against the host's name."""
 
     def arguments() -> dict[str, Any]:
-        own = {**type(connection)._connection_arguments(connection), "host": address}
-        return own | {"server_hostname": node.options["host"]} if "ssl" in own else own
+        own = {**type(inner)._connection_arguments(inner), "host": node.ip}
+        return own | {"server_hostname": node.host.name} if "ssl" in own else own
 
-    connection = unconnected(node, redis_connect_func=greet)
-    connection.address, connection._connection_arguments = address, arguments
+    node = send.node
+    options: dict[str, Any] = node.host.options | {name: timeout_of(send, name) for name in TIMEOUTS}
+    if "connection_class" in options:  # redis-py's blocking class for TLS
+        options["connection_class"] = redis.asyncio.SSLConnection
+    factory = redis.asyncio.ConnectionPool(**options)
+    inner: Any = factory.connection_class(**factory.connection_kwargs)
+    inner._connection_arguments = arguments
     try:
-        await connection.connect()
-    except BaseException:
-        node.addresses.on_failure(address)
-        await connection.disconnect(nowait=True)
+        async with time_limit(None, send.until):
+            await inner.connect()
+            await inner.send_command(*GREETING)
+            await inner.read_response()
+    except BaseException as error:
+        await inner.disconnect(nowait=True)
+        if isinstance(error, TimeoutError):
+            raise redis.TimeoutError("no reply before the deadline") from None
         raise
     finally:
-        del connection._connection_arguments
-    return connection
-
-
-async def exchange(connection: Any, commands: Sequence[Command]) -> list[Any]:
-    """Sends a pipeline and reads all replies. After an error it sends UNWATCH, or the server would keep the watches."""
-    await connection.send_packed_command(connection.pack_commands(commands))
-    replies, has_failed = [], False
-    for _ in commands:
-        try:
-            replies.append(await connection.read_response())
-        except redis.ResponseError as error:
-            replies.append(error)
-            has_failed = True
-    if has_failed and len(commands) > 1:
-        await exchange(connection, [["UNWATCH"]])
-    return replies
+        del inner._connection_arguments
+    return inner

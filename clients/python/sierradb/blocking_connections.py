@@ -5,7 +5,8 @@ session limits how many run at a time. A failure to connect raises NotSentError,
 commands have had no effect. A Send's `then` makes a second pipeline from the first one's replies, for the same
 connection. A timer closes the connections that have been idle for too long.
 
-redis-py's own pool isn't used: it has no deadline, and older versions take a lock that a signal handler can't."""
+redis-py's own pool isn't used: it has no deadline, and older versions take a lock that a signal handler can't. Two
+of its private names are, `_sock` and `_wrap_socket_with_ssl`, for which pyproject.toml bounds its version."""
 
 import contextlib
 import math
@@ -18,7 +19,19 @@ from typing import Any
 
 import redis
 
-from .effects import Command, Node, NotSentError, Send
+from .addresses import Node
+from .effects import Command, NotSentError, Send
+from .transfers import (
+    GREETING,
+    PIECE_BYTES,
+    TIMEOUTS,
+    checked_idle_s,
+    limit_unsent,
+    lookup_timeout_of,
+    pack,
+    pieces_of,
+    timeout_of,
+)
 
 SWEEPS_PER_IDLE_TIME = 4
 
@@ -41,9 +54,13 @@ class DeadlineSocket:
         """Receives into a buffer before the deadline."""
         return self._limited().recv_into(*arguments)
 
-    def sendall(self, *arguments: Any) -> None:
-        """Sends all bytes before the deadline."""
-        self._limited().sendall(*arguments)
+    def sendall(self, data: bytes) -> None:
+        """Sends all bytes before the deadline. The socket's timeout holds for each piece."""
+        if len(data) <= PIECE_BYTES:
+            self._limited().sendall(data)
+        else:
+            for piece in pieces_of(data):
+                self._limited().sendall(piece)
 
     def _limited(self) -> socket.socket:
         timeout = self.gettimeout()
@@ -74,7 +91,7 @@ class Connections:
         """Carries out one try, and returns its replies. Error replies are among them as values."""
         idle = self._idle.setdefault(send.node, [])
         try:
-            connection = reuse(idle, send.until) or connect(send.node, send.until)
+            connection = reuse(idle, send) or connect(send)
         except redis.RedisError as error:
             raise NotSentError from error
         try:
@@ -83,8 +100,7 @@ class Connections:
         except BaseException as error:
             connection.disconnect()  # its unread replies and its watches must not reach the next caller
             if isinstance(error, redis.TimeoutError):
-                send.node.addresses.on_failure(connection.address)
-                close_all(idle)  # a firewall may have forgotten them too, and each would cost a timeout
+                send.node.renew_connections()
             raise
         connection.idle_since = time.monotonic()
         idle.append(connection)
@@ -123,13 +139,6 @@ class Connections:
             self._set_timer()
 
 
-def checked_idle_s(idle_s: float | None) -> float:
-    """Validates the idle timeout. None becomes infinity, which keeps idle connections open."""
-    if idle_s is not None and not idle_s > 0:
-        raise ValueError(f"the idle_timeout must be a number of seconds above 0, or None, not {idle_s!r}")
-    return idle_s or math.inf
-
-
 def close_all(idle: list[Any]) -> None:
     """Closes the list's connections, while other threads may still take some."""
     with contextlib.suppress(IndexError):
@@ -137,82 +146,56 @@ def close_all(idle: list[Any]) -> None:
             idle.pop().disconnect()
 
 
-def reuse(idle: list[Any], until: float) -> Any:
-    """Returns an idle connection of this process that the server hasn't closed, or None."""
+def reuse(idle: list[Any], send: Send) -> Any:
+    """Returns an idle connection of this process that the server hasn't closed, and that needn't be renewed."""
     while True:
         try:
             connection = idle.pop()
         except IndexError:
             return None
         try:
-            connection.limited.until = math.inf
-            if connection.pid == os.getpid() and not connection.can_read():
-                if connection.limited.gettimeout() != connection.socket_timeout:
-                    connection.limited.settimeout(connection.socket_timeout)
-                connection.limited.until = until
+            limited = connection.limited
+            limited.until = math.inf
+            is_current = connection.pid == os.getpid() and connection.opened_at >= send.node.renewed_at
+            if is_current and not connection.can_read():
+                if limited.gettimeout() != (timeout := timeout_of(send, "socket_timeout")):
+                    limited.settimeout(timeout)
+                limited.until = send.until
                 return connection
         except (redis.RedisError, OSError):
             pass
         connection.disconnect()
 
 
-def connect(node: Node, until: float) -> Any:
-    """Tries the host's addresses in turn until one is reached, as for a localhost that is also ::1."""
-    try:
-        found = node.addresses.look_up(node.options["host"]).result(within(until, lookup_s_of(node)))
-    except OSError as error:
-        raise failure_of_lookup(node, error) from error
-    *others, last = node.addresses.in_order(found)
-    for address in others:
-        reached: list[bool] = []
-        try:
-            return connect_to(node, address, until, reached)
-        except redis.RedisError:
-            if reached:
-                raise
-    return connect_to(node, last, until, [])
-
-
-def lookup_s_of(node: Node) -> float | None:
-    """Returns how long a try waits for a name lookup."""
-    return node.options["socket_connect_timeout"] or node.options["socket_timeout"]  # type: ignore[no-any-return]
-
-
-def failure_of_lookup(node: Node, error: OSError) -> redis.ConnectionError:
-    """Returns the error for a failed name lookup. A timeout has no text of its own, so it gets one."""
-    return redis.ConnectionError(str(error) or f"the lookup of {node.options['host']} takes too long")
-
-
-def connect_to(node: Node, address: str, until: float, reached: list[bool]) -> Any:
-    """Connects to one address and sets the connection up. `reached` gets an item once TCP is connected.
-
-    Two private parts of redis-py are replaced: `_sock`, to enforce the deadline, and `_wrap_socket_with_ssl`, to check
-    the certificate against the host's name."""
+def connect(send: Send) -> Any:
+    """Connects to the node's address, and logs in. A certificate is checked against the host's name."""
+    node, host, until = send.node, send.node.host, send.until
 
     def greet(connection: Any) -> None:
-        reached.append(True)
+        limit_unsent(connection._sock)
         connection.limited = connection._sock = DeadlineSocket(connection._sock, until)
-        connection.socket_timeout = node.options["socket_timeout"]
+        connection.socket_timeout = host.options["socket_timeout"]
         connection.on_connect()
-        # A read must see every earlier append, also one that went through another node.
-        connection.send_command("ECONSISTENCY", "LINEARIZABLE")
+        connection.send_command(*GREETING)
         connection.read_response()
 
     def begin_tls(sock: socket.socket) -> Any:
-        reached.append(True)
-        connection.host = node.options["host"]  # the certificate must have the name, not the address
+        connection.host = host.name
         return type(connection)._wrap_socket_with_ssl(connection, sock)
 
-    options: dict[str, Any] = node.options | {"host": address}
-    for name in "socket_connect_timeout", "socket_timeout":
-        options[name] = within(until, options[name])
+    try:
+        host.look_up().result(within(until, lookup_timeout_of(send)))
+    except OSError as error:
+        raise host.failure_of_lookup(error) from error
+    node.check_address()
+    timeouts = {name: within(until, timeout_of(send, name)) for name in TIMEOUTS}
+    options: dict[str, Any] = host.options | timeouts | {"host": node.ip}
     factory = redis.ConnectionPool(**options, redis_connect_func=greet)
     connection: Any = factory.connection_class(**factory.connection_kwargs)
-    connection.address, connection._wrap_socket_with_ssl = address, begin_tls
+    connection.opened_at, connection._wrap_socket_with_ssl = time.monotonic(), begin_tls
     try:
         connection.connect()
     except BaseException:
-        node.addresses.on_failure(address)
         connection.disconnect()
         raise
     finally:
@@ -222,7 +205,7 @@ def connect_to(node: Node, address: str, until: float, reached: list[bool]) -> A
 
 def exchange(connection: Any, commands: Sequence[Command]) -> list[Any]:
     """Sends a pipeline and reads all replies. After an error it sends UNWATCH, or the server would keep the watches."""
-    connection.send_packed_command(connection.pack_commands(commands))
+    connection.send_packed_command([pack(commands, connection.encoder)])
     replies, has_failed = [], False
     for _ in commands:
         try:

@@ -22,7 +22,6 @@ from .errors import ConflictError, RefusedError, UnknownOutcomeError, Unsupporte
 from .hooks import with_metadata
 from .keys import beside, key_of
 from .model import NewEvent, Query, Versions, Word
-from .places import Traffic
 from .reading import Cursor
 from .session import Session
 
@@ -78,7 +77,7 @@ class Commit:
                 feature="commits",
                 has_older_path=not self.command,
                 retries=lambda: self.retries,
-                traffic=self._traffic(words),
+                streams=self._streams,
             )
         except ConflictError as error:
             describe(error, [source for source, _ in guards])
@@ -125,13 +124,10 @@ class Commit:
         is_lasting = wanted is not None and conflict.version is not None and conflict.version > wanted
         return is_lasting or not (self.events and self.is_in_doubt)
 
-    def _traffic(self, words: Command) -> Traffic:
-        """Names the commit's streams, by which the session decides whether it may share a pipelined connection."""
-        def streams() -> list[str]:
-            own = [event.stream for event in self.events] + [query.key for query, _, _ in self.conditions]
-            return [*own, *self.expected, *self.tokens, *(part[0] for part in (self.command, self.ack) if part)]
-
-        return Traffic("commits", streams, words)
+    def _streams(self) -> list[str]:
+        """Names the commit's streams, by which the session finds its bucket's share of the connections."""
+        own = [event.stream for event in self.events] + [query.key for query, _, _ in self.conditions]
+        return [*own, *self.expected, *self.tokens, *(part[0] for part in (self.command, self.ack) if part)]
 
     def _doubt(self) -> None:
         self.is_in_doubt = True

@@ -7,10 +7,9 @@ Each client's `run` carries them out. An effect that fails raises its error insi
 import math
 from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import Future
-from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
-from .addresses import Addresses
+from .addresses import Node
 from .model import Word
 
 T = TypeVar("T")
@@ -19,27 +18,18 @@ Effect: TypeAlias = "Send | Sleep | Wait | Call"
 Operation: TypeAlias = Generator[Effect, Any, T]
 
 
-@dataclass(frozen=True, eq=False)
-class Node:
-    """A server's host and port, redis-py's options for it, and the cache of its host's IP addresses."""
-
-    address: str
-    options: dict[str, Any]
-    addresses: Addresses = field(default_factory=Addresses)
-
-
 class Send(NamedTuple):
     """Sends one pipeline to a node. The result is the list of its replies, with errors among them as values.
 
     `then` gets these replies, and returns a second pipeline for the same connection, whose replies are the result. It
-    times out at `until`, by the monotonic clock. A single command may go on a `lane`, a pipelined connection that calls
-    share."""
+    times out at `until`, by the monotonic clock. `silence_s` shortens the node's timeouts for connecting and for
+    silence."""
 
     node: Node
     commands: Sequence[Command]
     then: Callable[[list[Any]], Sequence[Command]] | None = None
     until: float = math.inf
-    lane: Any = None
+    silence_s: float = math.inf
 
 
 class NotSentError(Exception):

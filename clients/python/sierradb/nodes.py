@@ -1,6 +1,6 @@
 """Chooses the node that gets a request: the leader of its stream's bucket if that is known, or else a listed node.
 
-A bucket is a shard with its own leader, and the listed nodes are those in the client's URLs. Any node answers
+A bucket is a shard with its own leader, and the listed nodes are all addresses of the client's URLs. Any node answers
 correctly, so the choice only saves time, and threads share this state without a lock. ELEADER's table, which is fetched
 again after TABLE_S, names each bucket's leader and each node's boot id, which identifies one run of that node. A
 leader's announced address may lead elsewhere from here, even to another store, so a node is used as a leader only after
@@ -10,6 +10,7 @@ The table has the number of `partitions`, the `leaders` by bucket, the `boots` b
 index. A stream's bucket is its partition modulo the number of buckets. A name that begins with `$` has no single
 bucket. The methods that ask a node are generators, whose driver carries out each Send."""
 
+import math
 import ssl
 import time
 from collections.abc import Iterable, Sequence
@@ -19,7 +20,8 @@ from urllib.parse import urlsplit
 import redis
 from redis.connection import parse_url
 
-from .effects import Node, NotSentError, Operation, Send
+from .addresses import Host, Node
+from .effects import NotSentError, Operation, Send
 from .keys import partition_of
 
 # A URL overrides these.
@@ -27,6 +29,8 @@ DEFAULT_OPTIONS = {"port": 9090, "socket_connect_timeout": 2.0, "socket_timeout"
 FIXED_OPTIONS = {"protocol": 2, "decode_responses": False, "encoding_errors": "surrogateescape"}
 LIBRARY, VERSION = "sierradb-python", "0.3.0"
 TABLE_S = 5.0
+# In a cluster, a call doesn't need the node that it asks for the table, and bears only this much of its silence.
+ASK_S = 1.0
 SHUN_S_MIN, SHUN_S_MAX = 5.0, 600.0
 
 
@@ -48,7 +52,7 @@ def identity() -> dict[str, Any]:
     return {"driver_info": driver_info(name=LIBRARY, lib_version=VERSION)}
 
 
-def parse_node(url: str, defaults: dict[str, Any]) -> Node:
+def parse_host(url: str, defaults: dict[str, Any]) -> Host:
     """Parses a node's URL. An error shows neither the URL nor the parser's message, which can contain the password."""
     if "ssl" in defaults:
         raise ValueError("there is no option `ssl`: for TLS, begin the URL with rediss://")
@@ -70,7 +74,7 @@ def parse_node(url: str, defaults: dict[str, Any]) -> Node:
             "a URL must look like redis://user:password@host:9090, or rediss://... for TLS, with only redis-py's "
             "options in its query. Percent-encode special characters in the password"
         )
-    return Node(parts.netloc.rpartition("@")[2], options)
+    return Host(parts.netloc.rpartition("@")[2], options)
 
 
 class Nodes:
@@ -79,25 +83,29 @@ class Nodes:
     def __init__(self, urls: Sequence[str], defaults: dict[str, Any], *, routes: bool) -> None:
         if wrong := [url for url in urls if not isinstance(url, str)]:
             raise TypeError(f"expected a URL, not a {type(wrong[0]).__name__}: pass several as Client(*urls)")
-        self.listed = [parse_node(url, defaults) for text in urls for url in text.split()]
-        if not self.listed:
+        self.hosts = [parse_host(url, defaults) for text in urls for url in text.split()]
+        if not self.hosts:
             raise ValueError("expected the URL of at least one node, such as redis://localhost:9090")
         self.current = self.listed[0]
         self.routes = routes
         self._table: dict[bytes, Any] = {}
         self._table_until = 0.0
         self.partitions = self.buckets = 0  # their numbers, once a node has told them
-        self._announced: dict[tuple[str, int], Node] = {}
+        self._announced: dict[tuple[str, int], Host] = {}
         self._by_boot: dict[int, Node] = {}
         self._shunned: dict[Node, tuple[float, float]] = {}  # until when, and for how long
+
+    @property
+    def listed(self) -> list[Node]:
+        """The nodes of the client's URLs, as far as lookups have found them."""
+        return [node for host in self.hosts for node in host.nodes]
 
     def choose(self, stream: str | None, until: float) -> Operation[Node]:
         """Returns the node for a request about this stream. Questions to nodes end by `until`."""
         if stream is None or not self.routes or stream.startswith("$"):
             return self.current
         if time.monotonic() >= self._table_until:
-            self._table_until = time.monotonic() + TABLE_S
-            self._table = yield from self._ask(self.current, until)
+            self._table = yield from self._refresh(self.current, until)
         table = self._table
         # A single node, or a missing table, leaves no choice.
         if len(table.get(b"boots", ())) < 2:
@@ -115,8 +123,7 @@ class Nodes:
     def learn_layout(self, node: Node, until: float) -> Operation[None]:
         """Asks for the numbers of partitions and buckets now and then. With `routes`, `choose` does that."""
         if time.monotonic() >= self._table_until:
-            self._table_until = time.monotonic() + TABLE_S
-            yield from self._ask(node, until)
+            yield from self._refresh(node, until)
 
     def bucket_of(self, streams: Iterable[str]) -> int | None:
         """Returns None unless all of these streams are known to be in one bucket."""
@@ -131,9 +138,10 @@ class Nodes:
         return bucket
 
     def on_failure(self, node: Node) -> None:
-        """Notes that a node has failed, so that the next request goes to another listed node if there is one."""
+        """Notes that a node has failed. The next request goes to the listed node whose last failure is the oldest."""
+        node.failed_at = time.monotonic()
         if node is self.current:
-            self.current = self.listed[(self.listed.index(node) + 1) % len(self.listed)]
+            self.current = min(self.listed, key=lambda listed: listed.failed_at)
         self._by_boot = {boot: known for boot, known in list(self._by_boot.items()) if known is not node}
         self._shun(node)
 
@@ -143,18 +151,25 @@ class Nodes:
             seconds = min(max(2 * seconds, SHUN_S_MIN), SHUN_S_MAX)
             self._shunned[node] = time.monotonic() + seconds, seconds
 
-    def _search(self, boot: int, host: bytes | None, port: int | None, until: float) -> Operation[None]:
+    def _refresh(self, node: Node, until: float) -> Operation[dict[bytes, Any]]:
+        """Asks for the table. If the node fails while another is still untried, the next call asks again."""
+        self._table_until = time.monotonic() + TABLE_S
+        table = yield from self._ask(node, until)
+        if not table and node is not self.current and self.current.failed_at == -math.inf:
+            self._table_until = 0.0
+        return table
+
+    def _search(self, boot: int, name: bytes | None, port: int | None, until: float) -> Operation[None]:
         """Looks for the node with this boot id. Listed nodes are asked before the announced address."""
-        candidates = list(self.listed)
-        if host is not None and port is not None:
-            place = host.decode(), port
-            options = self.listed[0].options | {"host": place[0], "port": port}
-            candidates.append(self._announced.setdefault(place, Node(f"{place[0]}:{port}", options)))
+        hosts, place = list(self.hosts), (name.decode(), port) if name is not None and port is not None else None
+        if place:
+            options = hosts[0].options | {"host": place[0], "port": port}
+            hosts.append(self._announced.setdefault(place, Host(f"{place[0]}:{port}", options)))
         is_live = set(self._table.get(b"boots", ())).__contains__
         self._by_boot = {known: node for known, node in list(self._by_boot.items()) if is_live(known)}
-        for node in candidates:
-            if node in self._by_boot.values() or time.monotonic() < self._shunned.get(node, (0.0, 0.0))[0]:
-                continue
+        asked: set[Node] = set()
+        while node := self._next_candidate(hosts, place, asked):
+            asked.add(node)
             self._shun(node)  # beforehand, so that other threads don't wait for it as well
             own = boot_of((yield from self._ask(node, until)))
             if own and is_live(own):
@@ -162,16 +177,29 @@ class Nodes:
             if own == boot:
                 return
 
+    def _next_candidate(self, hosts: list[Host], place: tuple[str, int] | None, asked: set[Node]) -> Node | None:
+        """Returns the node to ask next, of which each lookup may find more. A listed one at `place` comes first."""
+        nodes = [node for host in hosts for node in host.nodes]
+        likely = [
+            node
+            for node in self.listed
+            if place in ((node.ip, node.host.options["port"]), (node.host.name, node.host.options["port"]))
+        ]
+        known, now = {*asked, *self._by_boot.values()}, time.monotonic()
+        free = (node for node in likely + nodes if node not in known and now >= self._shunned.get(node, (0.0, 0.0))[0])
+        return next(free, None)
+
     def _ask(self, node: Node, until: float) -> Operation[dict[bytes, Any]]:
         """Returns a node's reply to ELEADER. The map is empty if the node fails, is too old, or denies permission."""
+        silence_s = ASK_S if len(self._table.get(b"boots", ())) > 1 else math.inf
         until = (time.monotonic() + until) / 2  # a silent node must leave time for the request itself
         try:
-            [reply] = yield Send(node, [["ELEADER"]], until=until)
+            [reply] = yield Send(node, [["ELEADER"]], until=until, silence_s=silence_s)
         except (NotSentError, redis.RedisError):
             self.on_failure(node)
             return {}
         table = as_map(reply) if isinstance(reply, list) else {}
-        if (boot := boot_of(table)) and (node in self.listed or boot in self._table.get(b"boots", ())):
+        if (boot := boot_of(table)) and (node.host in self.hosts or boot in self._table.get(b"boots", ())):
             self._by_boot[boot] = node
             self.partitions, self.buckets = table[b"partitions"], len(table[b"leaders"])
         return table

@@ -7,13 +7,13 @@ a generator: its driver carries out the Wait, in a thread or in an event loop.""
 import os
 import threading
 import time
-from collections import OrderedDict
+from collections import OrderedDict, defaultdict
 from collections.abc import Hashable
 from concurrent.futures import Future
-from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from .effects import Node, Operation, Wait
+from .addresses import Node
+from .effects import Operation, Wait
 
 
 class Share(NamedTuple):
@@ -25,17 +25,26 @@ class Share(NamedTuple):
     bucket: int | None
 
 
-# Queues with these types of key are for connections, and are kept while they are empty. All others are dropped then.
+class KeyShare(NamedTuple):
+    """The key of the queue for one partition key's share of a node's connections."""
+
+    node: Node
+    hash_tag: str
+
+
+# Queues with these types of key are few, and are kept while they are empty. All others are dropped then.
 LASTING = Node, Share
 
 
-@dataclass(slots=True)
 class Queue:
     """A fair semaphore. It has waiters only while all its places are held."""
 
-    holders: set["Seat"] = field(default_factory=set)
-    waiters: OrderedDict["Seat", Future[None]] = field(default_factory=OrderedDict)
-    admitted: int = 0  # counts the waiters that have got a place
+    __slots__ = "admitted", "holders", "waiters"
+
+    def __init__(self) -> None:
+        self.holders: set[Seat] = set()
+        self.waiters: OrderedDict[Seat, Future[None]] = OrderedDict()
+        self.admitted = 0  # counts the waiters that have got a place
 
 
 class Queues:
@@ -45,6 +54,7 @@ class Queues:
         self.pid = os.getpid()
         self.lock = threading.RLock()  # a signal handler may use the client
         self.by_key: dict[Hashable, Queue] = {}
+        self.common: dict[Node, set[object]] = defaultdict(set)  # the requests that have passed no share
 
     def holders(self, key: Hashable) -> int:
         """Counts the places of this queue that are taken."""

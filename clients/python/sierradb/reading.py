@@ -16,7 +16,6 @@ from .effects import Command, Operation
 from .keys import key_of
 from .model import FIELDS, Event, Query, Word
 from .nodes import as_map
-from .places import Traffic
 from .session import Session
 
 PAGE_EVENTS = 1000
@@ -97,7 +96,6 @@ class Cursor:
         self, session: Session, command: Command, stream: str | None, *, blocks: bool = False
     ) -> Operation[dict[bytes, Any]]:
         deadline = None if blocks else self._deadline or session.deadline()
-        traffic = Traffic("reads", lambda: [stream], command) if stream else None
         # A server without ECOMMIT refuses STATE too, so both count as one feature. CONSISTENCY NODE allows stale data.
         if self._state_words:
             [reply] = yield from session.request(
@@ -106,15 +104,12 @@ class Cursor:
                 deadline=deadline,
                 feature="commits",
                 has_older_path=self._has_older_path,
-                traffic=traffic,
             )
             page = as_map(reply)
             self.state = self.state or page
             return page
         if self._is_linearizable:
-            [reply] = yield from session.request(
-                [command], stream, deadline=deadline, is_pooled=not blocks, traffic=traffic
-            )
+            [reply] = yield from session.request([command], stream, deadline=deadline, is_pooled=not blocks)
         else:
             # Connections are linearizable by default, so the pipeline switches that off and on again.
             _, reply, _ = yield from session.request([AT_NODE, command, LINEARIZABLE], stream, deadline=deadline)

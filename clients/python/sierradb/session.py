@@ -19,7 +19,8 @@ from typing import Any
 
 from redis import exceptions
 
-from .effects import Command, Node, NotSentError, Operation, Send, Sleep
+from .addresses import Node
+from .effects import Command, NotSentError, Operation, Send, Sleep
 from .errors import (
     ConflictError,
     Error,
@@ -33,7 +34,7 @@ from .hooks import Hooks
 from .loops import Loops
 from .model import to_bytes
 from .nodes import Nodes
-from .places import Places, Traffic
+from .places import Places
 from .queues import Queues
 
 PAUSE_S_MIN, PAUSE_S_MAX = 0.01, 0.5
@@ -54,6 +55,9 @@ CODES = (
 )
 NOT_DONE = {"LOADING", "READONLY", "TRYAGAIN", "CLUSTERDOWN", "UPGRADE"}
 PERHAPS_DONE = {"TIMEOUT", "WRITEERR", "CONNECTION"}
+# After these errors, another server behind the same address may do better.
+OF_SERVER = {"LOADING", "READONLY", "CLUSTERDOWN", "TIMEOUT", "WRITEERR"}
+UNREACHED = {"CONNECTION", "TLS"}
 NOTHING_STORED = "nothing was stored"
 # An earlier try with the same bytes must have got these errors too, so they end any doubt.
 FINAL = {"WRONGVER", "INVALIDARG", "MAXSIZE", "EXISTS"}
@@ -98,10 +102,30 @@ def refusal_of_unsent(unsent: NotSentError, node: Node) -> RefusedError:
     """Returns the refusal for a failure to connect, with the code TLS if a certificate is the cause.
 
     Without TLS, such a `__context__` can only be an exception that the caller was handling."""
-    error, has_tls = unsent.__cause__, "connection_class" in node.options
+    error, has_tls = unsent.__cause__, "connection_class" in node.host.options
     if has_tls and isinstance(error, exceptions.ConnectionError) and isinstance(error.__context__, TLS_MISTAKES):
         return RefusedError("TLS", f"{error} Check the host's name and the option ssl_ca_certs", node.address)
     return refusal_of(error, node)
+
+
+class Unreached(dict[Node, RefusedError]):
+    """The nodes to which one request couldn't connect, each with the latest reason."""
+
+    def add(self, node: Node, refusal: RefusedError) -> bool:
+        """Notes a failure, and tells whether to go on at once, because the host has an untried address.
+
+        That counts as no retry, since a name such as localhost often has an address at which nothing listens."""
+        is_new = node not in self
+        self[node] = refusal
+        return is_new and any(other not in self for other in node.host.nodes)
+
+    def rejection(self, nodes: Nodes) -> RefusedError | None:
+        """Returns the error if no listed node can be reached, and each URL has led to a rejected certificate.
+
+        A single rejection isn't final, because one node's certificate may have expired."""
+        rejected = {node.host: refusal for node, refusal in self.items() if refusal.code == "TLS"}
+        is_final = all(host in rejected for host in nodes.hosts) and all(node in self for node in nodes.listed)
+        return rejected[nodes.hosts[0]] if is_final else None
 
 
 def check(replies: list[Any]) -> list[Any]:
@@ -166,38 +190,39 @@ class Session:
         feature: str | None = None,
         has_older_path: bool = True,
         retries: Callable[[], bool] = lambda: True,
-        traffic: Traffic | None = None,
+        streams: Callable[[], Sequence[str]] | None = None,
     ) -> Operation[list[Any]]:
         """Returns a pipeline's replies. A retry sends all commands again, so each append needs an idempotency key.
 
         A `deadline` also ends a try that is under way. Without one, the timeout only ends the retries. A request that
         blocks isn't pooled: it counts for no limit of connections. `on_doubt` hears of each try without an outcome.
         `judge` turns the replies into the result, or raises one of their errors. Raw commands are the application's.
-        `retries` is asked before each retry. With `traffic`, the command may share a connection.
+        `retries` is asked before each retry. `streams` lists all that the commands involve, beyond `stream`.
 
         If the server lacks the `feature` that the commands use, UnsupportedError is raised, but never once they may
         have taken effect. Unless the caller `has_older_path`, it waits for a cluster that is being upgraded."""
         until = deadline + min(GRACE * self.timeout_s, GRACE_S_MAX) if deadline and self.timeout_s else math.inf
         deadline = deadline or self.deadline()
-        pause_s, is_in_doubt, untrusted, shutdowns = PAUSE_S_MIN, False, set(), self.loops.cutoffs_passed()
+        pause_s, is_in_doubt, unreached, shutdowns = PAUSE_S_MIN, False, Unreached(), self.loops.cutoffs_passed()
         while True:
-            place = yield from self.places.find(stream, traffic, deadline, until, is_pooled=is_pooled)
+            place = yield from self.places.find(stream, streams, deadline, until, is_pooled=is_pooled)
             node = place.node
-            begun, refusal = time.monotonic(), None
+            begun, refusal, has_next_address = time.monotonic(), None, False
             try:
                 if place.is_refused or time.monotonic() >= until:
                     why = "all of max_connections are in use" if place.is_refused else "no time was left"
                     raise self._give_up(RefusedError("CONNECTION", why, node.address), is_in_doubt=is_in_doubt)
-                replies = judge((yield Send(node, commands, then, until, place.lane)))
+                replies = judge((yield Send(node, commands, then, until)))
             except NotSentError as error:
                 refusal = refusal_of_unsent(error, node)
+                has_next_address = refusal.code in UNREACHED and unreached.add(node, refusal)
             except exceptions.RedisError as error:
                 refusal = refusal_of(error, node)
                 is_in_doubt |= writes and may_be_done(refusal, is_raw=is_raw)
                 if on_doubt and may_be_done(refusal, is_raw=is_raw):
                     on_doubt()
             finally:
-                if refusal and refusal.code == "CONNECTION":
+                if refusal and refusal.code in UNREACHED:
                     self.nodes.on_failure(node)  # before a waiting call gets its place
                 place.leave()
             name = str(commands[0][0]) if commands else ""
@@ -207,6 +232,8 @@ class Session:
                 logger.exception("the hook on_request has failed")
             if refusal is None:
                 return replies
+            if has_next_address and time.monotonic() < until:
+                continue
             if refusal.code == "WRONGVER":
                 raise ConflictError(refusal.text)
             is_temporary = refusal.code in NOT_DONE or refusal.code in PERHAPS_DONE
@@ -215,12 +242,14 @@ class Session:
                 if not is_in_doubt:
                     raise self._unsupported(feature, refusal)
                 is_temporary = True
-            if refusal.code == "TLS":  # one node's certificate may have expired
-                untrusted.add(node)
-                is_temporary = not untrusted.issuperset(self.nodes.listed)
+            if refusal.code in UNREACHED:
+                rejection = unreached.rejection(self.nodes)
+                refusal, is_temporary = rejection or refusal, not rejection
             if not is_temporary and (refusal.code in FINAL or not is_in_doubt):
                 raise refusal
             self.nodes.on_failure(node)
+            if refusal.code in OF_SERVER:
+                node.renew_connections()
             if is_temporary:
                 yield pause(random.uniform(pause_s / 2, pause_s), deadline)
             # Retries also end if a shutdown's time has run out since the request began.
@@ -257,19 +286,19 @@ class Session:
 
     def ping(self) -> Operation[None]:
         """Pings the listed nodes in turn. The first that replies gets the next requests."""
-        failures = []
-        for node in self.nodes.listed:
+        failures = Unreached()
+        while node := next((node for node in self.nodes.listed if node not in failures), None):  # lookups add more
             try:
                 check((yield Send(node, [["PING"]])))
             except (NotSentError, exceptions.RedisError) as error:
                 refusal = refusal_of_unsent(error, node) if isinstance(error, NotSentError) else refusal_of(error, node)
                 if refusal.code not in NOT_DONE | PERHAPS_DONE | {"TLS"}:
                     raise refusal from None
-                failures.append(refusal)
+                failures[node] = refusal
             else:
                 self.nodes.current = node
                 return
-        if all(failure.code == "TLS" for failure in failures):
-            raise failures[0]
-        places = " or ".join(f"{failure.address} ({failure.text})" for failure in failures)
+        if rejection := failures.rejection(self.nodes):
+            raise rejection
+        places = " or ".join(f"{failure.address} ({failure.text})" for failure in failures.values())
         raise UnavailableError(f"Can't reach SierraDB at {places}")

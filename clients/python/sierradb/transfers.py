@@ -1,0 +1,67 @@
+"""Has what the blocking and the asyncio connections share: their time limits, and how they send a request.
+
+Silence is the time since a byte last arrived, or since the network last took a piece of the request. The kernel would
+take megabytes at once, and their slow way to the node would look like silence. So it is told to keep only one piece."""
+
+import contextlib
+import math
+import socket
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from .effects import Command, Send
+
+PIECE_BYTES = 32 << 10
+TIMEOUTS = "socket_connect_timeout", "socket_timeout"
+# A read must see every earlier append, also one that went through another node.
+GREETING = "ECONSISTENCY", "LINEARIZABLE"
+
+
+def limit_unsent(sock: Any) -> None:
+    """Limits the bytes that wait in the kernel, where the system can. Those under way aren't limited."""
+    with contextlib.suppress(AttributeError, OSError):
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, PIECE_BYTES)
+
+
+def pack(commands: Sequence[Command], encoder: Any) -> bytes:
+    """Returns the bytes that redis-py would send. Its own packing takes a quarter of a short request's CPU time.
+
+    Its `encoder` gets only the words of rare types, and refuses those that are wrong."""
+    encoding, errors, parts = encoder.encoding, encoder.encoding_errors, []
+    for command in commands:
+        name = encoder.encode(command[0])
+        words = (*name.split(), *command[1:]) if isinstance(name, bytes) else command  # as in "CLIENT LIST"
+        parts.append(b"*%d\r\n" % len(words))
+        for word in words:
+            if type(word) is str:
+                data = word.encode(encoding, errors)
+            elif type(word) is bytes:
+                data = word
+            else:
+                data = b"%d" % word if type(word) is int else bytes(encoder.encode(word))
+            parts.append(b"$%d\r\n%b\r\n" % (len(data), data))
+    return b"".join(parts)
+
+
+def pieces_of(data: bytes) -> Iterator[memoryview]:
+    """Cuts a request into pieces, without copying it."""
+    view = memoryview(data)
+    return (view[start : start + PIECE_BYTES] for start in range(0, len(view), PIECE_BYTES))
+
+
+def timeout_of(send: Send, option: str) -> float | None:
+    """Returns one of the node's TIMEOUTS, as the Send shortens it. None means no limit."""
+    seconds: float | None = send.node.host.options[option]
+    return send.silence_s if send.silence_s < (seconds or math.inf) else seconds
+
+
+def lookup_timeout_of(send: Send) -> float | None:
+    """Returns how long a try waits for a name lookup."""
+    return timeout_of(send, "socket_connect_timeout") or timeout_of(send, "socket_timeout")
+
+
+def checked_idle_s(idle_s: float | None) -> float:
+    """Validates the idle timeout. None becomes infinity, which keeps idle connections open."""
+    if idle_s is not None and not idle_s > 0:
+        raise ValueError(f"the idle_timeout must be a number of seconds above 0, or None, not {idle_s!r}")
+    return idle_s or math.inf
