@@ -5,7 +5,9 @@ driver, behind the interface of Python's blocking client. `store` comes from sup
 tests share, so each uses a random `name` for its streams."""
 
 import functools
+import subprocess
 import uuid
+from pathlib import Path
 
 import pytest
 from driver import TESTED, Driver, RemoteClient
@@ -47,6 +49,17 @@ def db(connect, store, request):
     """Returns a client. In a test with a proxy, that stays at the proxy's node, because a command's first read there
     may lack what was stored through another node. `routes=False` keeps it from sending requests straight to leaders."""
     return connect(store.urls()[0], routes=False) if "lossy" in request.fixturenames else connect()
+
+
+@pytest.fixture
+def with_names(library, tmp_path):
+    """Yields a driver in which "silent.test" never resolves, and "several.test" is 127.0.0.21 and 127.0.0.1
+    (names.c)."""
+    subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", tmp_path / "names.so",
+                    Path(__file__).with_name("names.c")], check=True)
+    driver = Driver(library.args[0].name, LD_PRELOAD=str(tmp_path / "names.so"))
+    yield driver
+    driver.end()
 
 
 @pytest.fixture

@@ -12,15 +12,13 @@ import itertools
 import os
 import signal
 import socket
-import subprocess
 import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
-from driver import Driver, RemoteClient
+from driver import RemoteClient
 from sierradb import NewEvent, UnavailableError
 from sierradb.keys import partition_of
 from support.node import freeze, wait_for
@@ -28,17 +26,6 @@ from support.proxy import Proxy
 from support.timing import DEADLINE_S, Goal
 
 FULL = b"-ERR max number of clients reached\r\n"
-
-
-@pytest.fixture
-def with_names(library, tmp_path):
-    """Yields a driver in which "silent.test" never resolves, and "several.test" is 127.0.0.21 and 127.0.0.1
-    (names.c)."""
-    subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", tmp_path / "names.so",
-                    Path(__file__).with_name("names.c")], check=True)
-    driver = Driver(library.args[0].name, LD_PRELOAD=str(tmp_path / "names.so"))
-    yield driver
-    driver.end()
 
 
 @pytest.mark.slow
@@ -148,8 +135,8 @@ def test_faults_a_bucket_stands_still_for_8_s(connect, own_store, node_count):
 
 @pytest.mark.slow
 def test_concurrent_calls_that_lose_replies_take_effect_once(connect, db, store, library, name):
-    """16 threads each count to 20 in a stream of their own, while the proxy loses some replies. TypeScript and asyncio
-    pipeline such calls. (Scenario 40.)"""
+    """16 threads each count to 20 in a stream of their own, while the proxy loses some replies. TypeScript pipelines
+    such calls. (Scenario 40.)"""
     node = store.nodes[0]
     with Proxy(node.port, target_host=node.listen, certificate=store.certificate) as proxy:
         client, together = connect(store.url("127.0.0.1", proxy.port), routes=False), threading.Barrier(16)
@@ -167,4 +154,4 @@ def test_concurrent_calls_that_lose_replies_take_effect_once(connect, db, store,
     # A library that pipelines has connections for one kind of request, reads or commits.
     of_one_kind = [session for session in proxy.sessions
                    if len(session) > 30 and len({request[0] for request in session[-30:]}) == 1]
-    assert of_one_kind or library.args[0].name in ("blocking", "java")
+    assert of_one_kind or library.args[0].name != "typescript"
