@@ -74,7 +74,8 @@ class AsyncClient:
         **options: Any,
     ) -> None:
         self._session = Session(Nodes(urls or ["redis://localhost:9090"], options, routes=routes), timeout, hooks)
-        self._connections = self._session.places.lanes = Connections(idle_timeout)
+        self._connections = Connections(idle_timeout)
+        self._session.places.connection_queues = self._connections.queues
         self._links = Links(self._session, is_async=True)
         self._workers: set[asyncio.Task[None]] = set()  # an event loop keeps only weak references to its tasks
 
