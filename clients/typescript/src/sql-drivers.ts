@@ -61,6 +61,7 @@ interface SqliteStatement {
 
 interface SqliteHandle {
   prepare(text: string): SqliteStatement;
+  exec(text: string): unknown;
   close(): void;
   inTransaction?: boolean;
   isTransaction?: boolean;
@@ -69,7 +70,7 @@ interface SqliteHandle {
 /** Wraps what `connect` has returned. `stallMs` is how long a lock may be held idly, or waited for. */
 export function driverOf(connection: unknown, stallMs: number, isShared = false): Driver {
   const it = Object(connection);
-  if (it.prepare && typeof (it.inTransaction ?? it.isTransaction) === "boolean") {
+  if (it.prepare && it.exec && typeof (it.inTransaction ?? it.isTransaction) === "boolean") {
     return new SqliteDriver(it, stallMs, isShared);
   }
   if (it.isInTransaction && it.transaction) return new PgliteDriver(it, stallMs);
@@ -173,6 +174,7 @@ class PgliteDriver implements Driver {
   }
 }
 
+/** Locks are taken by `exec`. In libsql, a prepared statement that has met a lock stays active, and blocks others. */
 class SqliteDriver implements Driver {
   readonly kind: "sqlite" | "shared sqlite";
   #hasSetUp = false;
@@ -190,7 +192,14 @@ class SqliteDriver implements Driver {
   }
 
   select(statement: string, signal?: AbortSignal): Promise<SqlRow[]> {
-    return this.#inTurn(signal, () => this.#prepared(statement, (it) => it.all()));
+    return this.#inTurn(signal, () => {
+      try {
+        this.handle.exec("BEGIN; SELECT count(*) FROM sqlite_master");
+        return this.#prepared(statement, (it) => it.all());
+      } finally {
+        if (this.#isOpen()) this.handle.exec("COMMIT");
+      }
+    });
   }
 
   transact(steps: readonly Step[], signals: Signals): Promise<Rollback | undefined> {
@@ -221,7 +230,7 @@ class SqliteDriver implements Driver {
    * the handle is the model's: it would block the event loop, on which the lock's owner may be running.
    */
   #inTurn<T>(signal: AbortSignal | undefined, attempt: () => T | Promise<T>): Promise<T> {
-    if (!this.isShared && !this.#hasSetUp) this.#prepared("PRAGMA busy_timeout = 0", (it) => it.all());
+    if (!this.isShared && !this.#hasSetUp) this.handle.exec("PRAGMA busy_timeout = 0");
     this.#hasSetUp = true;
     return patiently(this.stallMs, signal, () => {
       if (this.#isOpen()) throw new Error("the database is locked by another transaction on the same handle");
@@ -234,6 +243,10 @@ class SqliteDriver implements Driver {
   }
 
   #run(statement: string): number {
+    if (!/^(UPDATE|INSERT)/.test(statement)) {
+      this.handle.exec(statement);
+      return 0;
+    }
     return Number(this.#prepared(statement, (it) => it.run().changes));
   }
 
@@ -253,7 +266,7 @@ async function patiently<T>(forMs: number, signal: AbortSignal | undefined, atte
     try {
       return attempt();
     } catch (error) {
-      if (now() >= until || !/database is locked/.test(`${error}`)) throw error;
+      if (now() >= until || !/database is locked/.test((error as Error).message)) throw error;
     }
     await sleepUntil(now() + LOCK_POLL_MS, signal);
   }

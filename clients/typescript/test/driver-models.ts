@@ -69,11 +69,16 @@ async function take(sql: Sql, steps: Json[], event?: sierradb.RecordedEvent): Pr
   for (const [step, text] of steps) {
     if (step === "sql") await execute(text);
     else if (step === "swallow") await execute(text).catch(() => {});
-    else if (step === "decode") JSON.parse(Buffer.isBuffer(event?.data) ? `${event.data}` : "0");
+    else if (step === "decode") decode(event as sierradb.RecordedEvent);
     else if (step === "throw") throw new SampleError(text);
     else if (step === "strange") throw Object.assign(Object.create(null), { [inspect.custom]: () => text.no.such });
     else await execute(step);
   }
+}
+
+/** A client without a codec gives the bytes of a malformed payload, where one with a codec throws. */
+function decode(event: sierradb.RecordedEvent): void {
+  if (Buffer.isBuffer(event.data)) throw new sierradb.DecodingError(event, "it isn't JSON");
 }
 
 function statusOf({ state, lagMs, position, failure, failedAt, skipped }: sierradb.ModelStatus) {
