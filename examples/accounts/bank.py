@@ -44,7 +44,9 @@ def arguments() -> argparse.Namespace:
             command.add_argument("to", help="the number of the account that receives the money")
         if name in ("deposit", "withdraw", "transfer"):
             command.add_argument("amount", type=cents)
-    commands.add_parser("richest").add_argument("--file", default="overview.db")
+    richest = commands.add_parser("richest")
+    richest.add_argument("--file", default="overview.db")
+    richest.add_argument("--rebuild", action="store_true", help="fill the file anew, as after a restore")
     return parser.parse_args()
 
 
@@ -62,11 +64,13 @@ def decision(db: sierradb.Client, options: argparse.Namespace) -> Callable[[acco
 
 
 # `handle` loads the accounts, applies a rule of account.py, and stores its events atomically, once for each cause. The
-# Overview is a table of all accounts in SQLite, which `update` brings up to date.
+# Overview is a table of all accounts in SQLite, and `update` waits until it is up to date.
 def run(options: argparse.Namespace) -> None:
     db = sierradb.Client(options.url)
     if options.command == "richest":
         overview = Overview(db, options.file)
+        if options.rebuild:
+            overview.rebuild()
         overview.update()
         for stream, name, amount in overview.richest():
             print(f"{amount / 100:10.2f}  {name or 'unknown'}, {stream}")
@@ -91,5 +95,5 @@ if __name__ == "__main__":
         run(arguments())
     except account.Refused as reason:
         sys.exit(f"refused: {reason}")
-    except sierradb.Error as error:
+    except (sierradb.Error, sierradb.ModelTimeoutError) as error:
         sys.exit(f"SierraDB: {error}")

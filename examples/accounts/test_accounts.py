@@ -14,16 +14,17 @@ from __future__ import annotations
 import os
 import sqlite3
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial, reduce
 from itertools import compress, permutations
 from pathlib import Path
 
 import pytest
+import sierradb
 from account import Account, Event, Refused, apply, as_today, close, deposit, open_for, transfer, withdraw
 from overview import Overview
-from sierradb import Client, NewEvent, RefusedError
+from sierradb import Client, NewEvent, RefusedError, RestoredError
 from store import SNAPSHOT_EVERY, Accounts, Customers
 
 OPENED = Event("Opened", {"customer": "customer-7"})
@@ -52,8 +53,9 @@ def test_amounts_were_euros_once() -> None:
 
 
 @pytest.fixture
-def db() -> Client:
-    return Client(os.environ.get("ACCOUNTS_URL", "redis://127.0.0.1:9090"))
+def db() -> Iterator[Client]:
+    with Client(os.environ.get("ACCOUNTS_URL", "redis://127.0.0.1:9090")) as client:  # its end stops the overviews
+        yield client
 
 
 @pytest.fixture
@@ -168,40 +170,38 @@ def test_the_overview_counts_each_event_once(db: Client, stream: str, tmp_path: 
     assert [cents(), cents()] == [5, 5]
 
 
-def test_overviews_that_overlap_count_each_event_once(db: Client, stream: str, tmp_path: Path,
-                                                      monkeypatch: pytest.MonkeyPatch) -> None:
-    """The second overview applies the deposit after the first has read its checkpoint, so the first must skip it."""
+def test_overviews_that_overlap_count_each_event_once(db: Client, stream: str, tmp_path: Path) -> None:
     first, second = (Overview(db, str(tmp_path / "overview.db")) for _ in range(2))
     db.append(NewEvent(stream, "Opened", '{"owner": "Ann"}'))
-    first.update()
-    db.append(NewEvent(stream, "Deposited", '{"euros": 1}'))
-
-    def overtaken(key: str, after: str, follow: bool, name: str) -> object:
-        monkeypatch.undo()
-        second.update()
-        return db.project(key, after, follow=follow, name=name)
-
-    monkeypatch.setattr(db, "project", overtaken)
-    assert rows(first)[stream][1] == 100
+    for euros in range(1, 4):
+        db.append(NewEvent(stream, "Deposited", '{"euros": 1}'))
+        assert rows(first)[stream][1] == rows(second)[stream][1] == 100 * euros
 
 
 def test_customers_come_before_their_accounts(db: Client, tmp_path: Path) -> None:
-    """Customers and accounts are in different partitions. SQLite would refuse an account that came first."""
-    def open_one(number: int) -> str:
+    """Customers and accounts are in different partitions. That holds live, and in a rebuild."""
+    class Recording(Overview):
+        def __init__(self, file: str) -> None:
+            self.streams: list[str] = []
+            super().__init__(db, str(tmp_path / file))
+
+        def apply(self, sql: sqlite3.Cursor, stored: sierradb.Event) -> None:
+            self.streams.append(stored.stream)
+            super().apply(sql, stored)
+
+    def open_one(number: int) -> tuple[str, str]:
         stream, customer = f"account-{uuid.uuid4()}", registered(db, f"Ann {number}")
         Accounts(db).handle(stream, "form 1", lambda account: open_for(account, customer))
-        return stream
+        return customer, stream
 
-    live = Overview(db, str(tmp_path / "live.db"))
+    live = Recording("live.db")
+    live.update()
     with ThreadPoolExecutor(4) as programs:
-        opened = [programs.submit(open_one, number) for number in range(40)]
-        while not all(one.done() for one in opened):
-            live.update()
-    for overview in live, Overview(db, str(tmp_path / "rebuilt.db")):
+        opened = list(programs.map(open_one, range(40)))
+    for overview in live, Recording("rebuilt.db"):
         found = rows(overview)
-        assert [found[one.result()] for one in opened] == [(f"Ann {number}", 0) for number in range(40)]
-    with pytest.raises(sqlite3.IntegrityError):
-        live.apply("account-0", Event("Opened", {"customer": "customer-0"}))
+        assert [found[stream] for _, stream in opened] == [(f"Ann {number}", 0) for number in range(40)]
+        assert all(overview.streams.index(customer) < overview.streams.index(stream) for customer, stream in opened)
     with pytest.raises(Refused, match="there is no customer-0"):
         Customers(db).find("0")
 
@@ -224,7 +224,11 @@ def test_tables_from_another_store_are_rebuilt(db: Client, tmp_path: Path) -> No
     history."""
     stream, overview = opened_with(db, 5), Overview(db, str(tmp_path / "overview.db"))
     overview.update()
-    overview.sql.executescript(f"UPDATE accounts SET cents = 9; UPDATE checkpoint SET position = '{2**60}@1'")
+    sqlite3.connect(overview.path).executescript(
+        f"UPDATE accounts SET cents = 9; UPDATE sierradb_models SET checkpoint = '{2**62}@1'")
+    with pytest.raises(RestoredError):
+        overview.update()
+    overview.rebuild()
     assert rows(overview)[stream] == ("Ann", 5)
 
 
