@@ -166,14 +166,14 @@ class Instance:
 
     def _transact(self, row: Row, page: Page) -> Operation[None]:
         """Applies a page, or runs `setup` for a new row. At the cutoff, it leaves the transaction to be rolled back."""
-        table, handlers, loop = self.table, self._handlers, self.loop
+        table, link, handlers, loop = self.table, self.table.link, self._handlers, self.loop
         if not (mark := (yield from table.claim(row))):
             yield from self._stand_by(row)
             return
         self._is_in_batch, item = True, None
         try:
-            cursor = yield from call(table.link.connection.cursor)
-            watched = WatchedCursor(cursor) if table.link.database.links.is_async else None
+            cursor = yield from call(link.connection.cursor)
+            watched = WatchedCursor(cursor) if link.database.links.is_async else None
             for item in [None] if row.is_new else page.items:
                 if item is None:
                     result = yield Call(handlers.setup, None, (watched or cursor,), is_isolated=True)
@@ -186,6 +186,8 @@ class Instance:
                     watched.check_awaited()
                 if loop.is_stopped and time.monotonic() >= loop.cutoff:
                     return
+                if link.is_in_transaction() is False:
+                    yield from table.reclaim(mark)
             item = None
             yield from call(cursor.close)  # In SQLite, a query that a handler hasn't read to its end keeps a lock.
             yield from table.advance(mark, page.checkpoint)

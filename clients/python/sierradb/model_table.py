@@ -149,9 +149,15 @@ class Table:
     def advance(self, mark: str, checkpoint: str) -> Operation[None]:
         """Replaces the mark by the new checkpoint, and commits the batch."""
         columns = f"checkpoint = {literal(checkpoint)}, moved_ms = {time.time_ns() // 10**6}, {NO_FAILURE}"
-        if not (yield from self._update(columns, f"checkpoint = {literal(mark)}")):
-            raise RuntimeError("a handler has ended the transaction: leave commit and rollback to the read model")
+        yield from self._replace_mark(mark, columns)
         yield from self.link.commit()
+
+    def reclaim(self, mark: str) -> Operation[None]:
+        """Locks the row again after a handler's commit, or raises after its rollback.
+
+        Without the mark, nothing would show what a later handler of the batch commits."""
+        yield from self._begin()
+        yield from self._replace_mark(mark, f"checkpoint = {literal(mark)}")
 
     def note_failure(self, row: Row, mark: str, error: BaseException, position: int | None) -> Operation[None]:
         """Records why the batch after this row has failed, unless the row has moved since.
@@ -209,6 +215,10 @@ class Table:
     def _update(self, columns: str, condition: str) -> Operation[bool]:
         statement = f"UPDATE sierradb_models SET {columns} {self._where} AND {condition}"
         return (yield from self.link.execute(statement)) == 1
+
+    def _replace_mark(self, mark: str, columns: str) -> Operation[None]:
+        if not (yield from self._update(columns, f"checkpoint = {literal(mark)}")):
+            raise RuntimeError("a handler has rolled the batch back: correct it. If it also commits, call `reset` then")
 
     def _change(self, columns: str, condition: str) -> Operation[bool]:
         """Updates the row in a transaction of its own."""

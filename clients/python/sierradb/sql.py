@@ -19,6 +19,7 @@ from .effects import Call, Operation
 from .session import Session
 
 CONNECTION_METHODS = "cursor", "commit", "rollback", "close"
+LIBPQ_IN_TRANSACTION = 2, 3  # its statuses INTRANS and INERROR
 
 
 class MisuseError(ValueError, TypeError):
@@ -75,6 +76,13 @@ class Link:
         self.database, self.connection, self.lender = database, connection, lender
         self.is_sqlite = hasattr(connection, "executescript")
         self._cursor: Any = None
+
+    def is_in_transaction(self) -> bool | None:
+        """Tells whether a transaction is open, or returns None if the driver doesn't say."""
+        if self.is_sqlite:
+            return getattr(self.connection, "in_transaction", None)
+        status = getattr(getattr(self.connection, "info", None), "transaction_status", None)
+        return None if status is None else status in LIBPQ_IN_TRANSACTION
 
     def execute(self, statement: str) -> Operation[int]:
         """Executes a statement without parameters, and returns the number of rows that it has changed."""
@@ -168,7 +176,7 @@ class Database:
         link = Link(self, connection, lender)
         if self.links.open.setdefault(id(connection), link) is not link:
             raise MisuseError("`connect` has returned a connection that is in use: it must open a new one each time")
-        if getattr(getattr(connection, "info", None), "transaction_status", 0) in (2, 3):  # libpq's INTRANS and INERROR
+        if not link.is_sqlite and link.is_in_transaction():  # sqlite3's autocommit=False always keeps one open
             self.forget(link)
             raise MisuseError("`connect` has returned a connection within a transaction: commit what it has executed")
         if is_async and not inspect.iscoroutinefunction(connection.commit):
