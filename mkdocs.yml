@@ -68,6 +68,7 @@ nav:
   - Reference:
       - Commands: reference/commands.md
       - Libraries: reference/libraries.md
+      - Read models: reference/read-models.md
       - Commits, checkpoints and tickets: reference/commits.md
       - MULTI and EXEC: reference/transactions.md
       - Queries: reference/queries.md
