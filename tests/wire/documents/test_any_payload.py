@@ -14,7 +14,7 @@ from support.node import Node, wait_for
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 
 
-@pytest.mark.parametrize(("page", "word", "says"), [("guides/projections", "$all", "\nbob@example.org"),
+@pytest.mark.parametrize(("page", "word", "says"), [("reference/read-models", "$all", "\nbob@example.org"),
                                                     ("reference/subscriptions", "state.json", "cart-2 1")])
 def test_a_binary_payload(start: Callable[..., Node], tmp_path: Path, page: str, word: str, says: str) -> None:
     node = start({"deletion.streams": "person-*"})
