@@ -14,7 +14,7 @@ from driver import TESTED, Driver, RemoteClient
 from support.proxy import Proxy
 from support.timing import DEADLINE_S
 
-pytest_plugins = ["support.tenants"]
+pytest_plugins = ["support.tenants", "databases", "sample_model"]
 
 
 @pytest.fixture(scope="session")
