@@ -13,33 +13,31 @@ import java.util.concurrent.CompletableFuture;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
-import org.springframework.boot.sql.init.dependency.DependsOnDatabaseInitialization;
 import org.springframework.context.annotation.Bean;
 
 /**
  * Starts the school example, a service with wallets and course enrolments on SierraDB. Its worker
- * frees a place when the fee is overdue, and its projection keeps a read model in SQL.
+ * frees a place when the fee is overdue, and a read model keeps a report in SQL.
  *
  * <p>Without an argument, it runs the worker and the tutorial's tour. With "serve", it runs the
- * worker and the projection until SIGTERM. With "report", it only prints the read model.
+ * worker and the read model until SIGTERM. With "report", it only prints the read model.
  */
 @SpringBootApplication
 public class Main {
   public static void main(String[] args) throws School.Refused {
     try (var application = SpringApplication.run(Main.class, args)) {
       Report report = application.getBean(Report.class);
-      Client<SchoolEvent> db = report.db();
+      Client<SchoolEvent> db = report.db;
       if (List.of(args).contains("report")) {
-        System.out.println(report.update());
+        System.out.println(report.text());
         return;
       }
       // This consumer group gets the events of the type FeeOverdue, from all streams.
       var places = new Group("$et-FeeOverdue", "places");
       var worker = db.worker(places, School::freePlace).concurrency(4).start();
       if (List.of(args).contains("serve")) {
-        var projection = report.follow();
         System.out.println("serving");
-        CompletableFuture.anyOf(worker.ended(), projection.ended()).join();
+        CompletableFuture.anyOf(worker.ended(), report.ended()).join();
       } else {
         Tour.run(db, report);
       }
@@ -48,10 +46,9 @@ public class Main {
 
   /**
    * Spring destroys a bean before those that it depends on, so running handlers still have the
-   * database and the tracer.
+   * tracer.
    */
   @Bean(destroyMethod = "shutdown")
-  @DependsOnDatabaseInitialization
   Client<SchoolEvent> db(@Value("${sierradb.url}") String urls, OpenTelemetrySdk tracing) {
     var db =
         Client.builder(urls)

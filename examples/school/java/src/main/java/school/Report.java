@@ -3,67 +3,78 @@ package school;
 import io.sierradb.Batch;
 import io.sierradb.Client;
 import io.sierradb.Event;
-import io.sierradb.Projection;
-import java.util.regex.Matcher;
-import java.util.regex.Pattern;
+import io.sierradb.ReadModel;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import javax.sql.DataSource;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 import org.springframework.stereotype.Component;
-import org.springframework.transaction.support.TransactionTemplate;
 
 /**
- * The school example's read model: each student's email and balance, in the tables of schema.sql. A
- * projection reads all events in batches from the stored checkpoint. The checkpoint says how far it
- * has read, and {@code batch.after()} is the one that a batch follows. A batch also has erasures,
- * which say that events have lost their content. One in a student's stream clears the email.
+ * The school example's read model: each student's email and balance, in the table {@code students}.
+ * The library keeps it up to date in the background, until Spring closes this bean. An erasure says
+ * that events have lost their content. One in a student's stream clears the email.
  */
 @Component
-record Report(Client<SchoolEvent> db, JdbcTemplate sql, TransactionTemplate transactions) {
-  private static final Pattern STREAM = Pattern.compile("(student|wallet)-(.+)");
+final class Report implements AutoCloseable {
+  final Client<SchoolEvent> db;
+  private final JdbcTemplate queries;
+  private final ReadModel<SchoolEvent> model;
 
-  /** Keeps the tables up to date in the background, until the client is shut down. */
-  Projection<SchoolEvent> follow() {
-    return projection().start(this::store);
+  Report(Client<SchoolEvent> db, DataSource pool) throws SQLException {
+    this.db = db;
+    queries = new JdbcTemplate(pool);
+    model =
+        db.readModel("report-1", pool::getConnection)
+            .match("student-*", "wallet-*")
+            .setup(Report::setup)
+            .apply(Report::apply)
+            .erase(Report::erase)
+            .start();
   }
 
-  /** Catches up, and returns the rows as text. */
-  String update() {
-    projection().follow(false).forEach(this::store);
+  /** Waits until the table has all that is stored now, and returns its rows as text. */
+  String text() {
+    model.waitFor(Duration.ofMinutes(1));
     String rows =
         "SELECT name || ' ' || COALESCE(email, '-') || ' ' || balance FROM students ORDER BY name";
-    return String.join(", ", sql.queryForList(rows, String.class));
+    return String.join(", ", queries.queryForList(rows, String.class));
   }
 
-  private Projection<SchoolEvent> projection() {
-    String stored = "SELECT checkpoint FROM checkpoints WHERE name = 'report'";
-    return db.project("$all", sql.queryForObject(stored, String.class)).name("report");
+  CompletableFuture<Void> ended() {
+    return model.ended();
   }
 
-  /** The rows and the checkpoint change in one transaction, so each event counts once. */
-  private void store(Batch<SchoolEvent> batch) {
-    String move = "UPDATE checkpoints SET checkpoint = ? WHERE name = 'report' AND checkpoint = ?";
-    transactions.executeWithoutResult(
-        transaction -> {
-          if (sql.update(move, batch.checkpoint(), batch.after()) == 0) {
-            throw new IllegalStateException("another instance is ahead");
-          }
-          batch.items().forEach(this::apply);
-        });
+  @Override
+  public void close() {
+    model.close();
   }
 
-  private void apply(Batch.Item<SchoolEvent> item) {
-    Matcher stream = STREAM.matcher(item.stream());
-    if (!stream.matches()) {
-      return;
-    }
-    String student = stream.group(2);
-    SchoolEvent data = item instanceof Event<SchoolEvent> event ? event.data().orElse(null) : null;
-    sql.update("INSERT INTO students (name) VALUES (?) ON CONFLICT DO NOTHING", student);
-    if (stream.group(1).equals("student")) {
-      String email = data instanceof SchoolEvent.Registered known ? known.email() : null;
-      sql.update("UPDATE students SET email = ? WHERE name = ?", email, student);
+  private static void setup(Connection sql) {
+    update(sql, "DROP TABLE IF EXISTS students");
+    update(sql, "CREATE TABLE students (name varchar PRIMARY KEY, email varchar, balance integer)");
+  }
+
+  private static void apply(Connection sql, Event<SchoolEvent> event) {
+    String name = event.stream().split("-", 2)[1];
+    update(sql, "INSERT INTO students VALUES (?, NULL, 0) ON CONFLICT DO NOTHING", name);
+    SchoolEvent data = event.data().orElse(null);
+    if (data instanceof SchoolEvent.Registered registered) {
+      update(sql, "UPDATE students SET email = ? WHERE name = ?", registered.email(), name);
     } else if (data != null) {
-      String add = "UPDATE students SET balance = balance + ? WHERE name = ?";
-      sql.update(add, data.change(), student);
+      update(sql, "UPDATE students SET balance = balance + ? WHERE name = ?", data.change(), name);
     }
+  }
+
+  private static void erase(Connection sql, Batch.Erasure<SchoolEvent> erasure) {
+    update(sql, "UPDATE students SET email = NULL WHERE 'student-' || name = ?", erasure.stream());
+  }
+
+  /** A handler must use the connection that it gets, which has the model's transaction. */
+  private static void update(Connection sql, String statement, Object... values) {
+    new JdbcTemplate(new SingleConnectionDataSource(sql, true)).update(statement, values);
   }
 }

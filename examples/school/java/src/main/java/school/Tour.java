@@ -26,9 +26,9 @@ final class Tour {
     payments(db);
     enrolments(db);
     db.append(NewEvent.of("student-bob", new SchoolEvent.Registered("bob@example.org")));
-    System.out.println(report.update());
+    System.out.println(report.text());
     System.out.println(db.waitUntilGone(List.of(db.erase("student-bob")), Duration.ofHours(1)));
-    System.out.println(report.update());
+    System.out.println(report.text());
   }
 
   private static void payments(Client<SchoolEvent> db) throws Refused {
