@@ -1,9 +1,10 @@
 // Starts the school example, a service with wallets and course enrolments on SierraDB. Its worker frees a place when
-// the fee is overdue, and its projection keeps a read model in SQL.
+// the fee is overdue, and its read model keeps a report in SQL.
 //
-// Without an argument, it runs the worker and the tutorial's tour. With "serve", it runs the worker and the projection
-// until SIGTERM. With "report", it only prints the read model.
+// Without an argument, it runs both beside the tutorial's tour. With "serve", it runs them until SIGTERM. With "report",
+// it only brings the report up to date, and prints it.
 
+import { PGlite } from "@electric-sql/pglite";
 import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-http";
 import { BatchSpanProcessor, NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
 import { Client } from "sierradb";
@@ -18,7 +19,8 @@ tracing.register();
 
 const db = new Client(process.env.SIERRADB_URL, { codec, hooks: tracingHooks() });
 await db.ping();
-const report = await Report.open("report");
+const pg = await PGlite.create("report");
+const report = new Report(db, pg);
 // This consumer group gets the events of the type FeeOverdue, from all streams.
 const work = () => db.work({ key: "$et-FeeOverdue", name: "places" }, freePlace, { concurrency: 4 });
 
@@ -26,14 +28,13 @@ try {
   if (process.argv[2] === "serve") {
     const signalled = new Promise((resolve) => process.once("SIGTERM", resolve).once("SIGINT", resolve));
     console.log("serving");
-    await Promise.race([signalled, work(), report.update(db, true)]); // a loop that fails ends the process, too
+    await Promise.race([signalled, work(), report.model.start()]); // a loop that fails ends the process, too
   } else if (process.argv[2] !== "report") {
-    await Promise.race([tour(db, report), work()]);
+    await Promise.race([tour(db, report), work(), report.model.start()]);
   } else {
-    await report.update(db, false);
+    console.log(await Promise.race([report.text(), report.model.start()]));
   }
 } finally {
   await db.shutdown({ timeoutMs: 10_000 }); // first, because the handlers need the database and the tracer
 }
-console.log(await report.text());
-await Promise.all([report.close(), tracing.shutdown()]);
+await Promise.all([pg.close(), tracing.shutdown()]);

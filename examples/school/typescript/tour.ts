@@ -14,10 +14,9 @@ export async function tour(db: Client<School>, report: Report): Promise<void> {
   await payments(db);
   await enrolments(db);
   await db.append({ stream: "student-bob", type: "Registered", data: { email: "bob@example.org" } });
-  await report.update(db, false);
   console.log(await report.text());
   console.log(await db.waitUntilGone(await db.erase("student-bob")));
-  await report.update(db, false);
+  console.log(await report.text());
 }
 
 function tellRefusal(error: unknown): void {
