@@ -1,25 +1,27 @@
 // Opens one connection to a node, logs in, and sends commands within time limits.
 //
-// A wait ends at the time `until`, at an abort, or after too long without a received byte. Errors become a Failure,
-// whose `wasSent` is false until the greeting is complete: the session then knows that the request has had no effect. A
-// connection either serves one caller at a time through `send`, or belongs to a lane, which pipelines the commands of
-// many callers through `share`.
+// A wait ends at the time `until`, at an abort, or after too long in which no byte has arrived or left. Errors become a
+// Failure, whose `wasSent` is false until the greeting is complete: the session then knows that the request has had no
+// effect. A connection either serves one caller at a time through `send`, or belongs to a lane, which pipelines the
+// commands of many callers through `share`.
 //
 // A Wire encodes commands and matches replies to them. `alarm` calls its function at an abort, or when the time from
 // its first argument has come, which it asks for again before it does.
 
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { connect, isIP } from "node:net";
+import { connect, isIP, type LookupFunction, type Socket } from "node:net";
 import { type ConnectionOptions, connect as connectTls, type TLSSocket } from "node:tls";
-import type { Addresses } from "./addresses.js";
 import type { Endpoint } from "./endpoint.js";
 import type { Command } from "./resp.js";
-import { alarm, now } from "./waiting.js";
+import { queuedBytesOf } from "./send-queue.js";
+import { alarm, quietFor } from "./waiting.js";
 import { ReplyError, Wire } from "./wire.js";
 
 export const VERSION = "0.2.0";
-// A socket doesn't tell how far a large write has come, so a write gets the time that a slow link would need.
+// A request of this size is an upload, whose progress is watched. Proxies have buffers that hide some of it, so an
+// upload also gets the time that a slow link would need.
+const UPLOAD_BYTES_MIN = 16 << 10;
 const UPLOAD_BYTES_PER_MS = 1000;
 const FULL_NODE = /^ERR max number of clients/;
 const KEEP_ALIVE_MS = 30_000;
@@ -35,19 +37,24 @@ export class Failure extends Error {
   }
 }
 
+/** A try that has failed because its address can't be connected to. Another address of the same name may serve it. */
+export class Unreached extends Failure {
+  constructor(message: string, code = "CONNECTION") {
+    super(code, message);
+  }
+}
+
 /** A connection is closed when `send` times out or is aborted, so that no caller gets another's reply. */
 export class Connection {
-  /** The IP address that was tried last. */
-  address?: string;
+  /** The connection may finish its calls, but gets no new one. */
+  isRetired = false;
   readonly #endpoint: Endpoint;
-  readonly #addresses: Addresses;
   #wire?: Wire;
   #isGreeted = false;
   #giveUp?: () => void;
 
-  constructor(endpoint: Endpoint, addresses: Addresses) {
+  constructor(endpoint: Endpoint) {
     this.#endpoint = endpoint;
-    this.#addresses = addresses;
   }
 
   get isOpen(): boolean {
@@ -55,13 +62,19 @@ export class Connection {
     return Boolean(this.#isGreeted && socket?.readable && socket.writable);
   }
 
+  get isReusable(): boolean {
+    return this.isOpen && !this.isRetired;
+  }
+
   get bytesRead(): number {
     return this.#wire?.socket.bytesRead ?? 0;
   }
 
-  async open(until: number, signal?: AbortSignal): Promise<void> {
-    const { login, clientName, socketTimeoutMs } = this.#endpoint;
-    const wire = await this.#connect(until, signal);
+  /** Connects to the IP address that a name lookup is about to give. */
+  async open(lookup: Promise<string>, until: number, signal?: AbortSignal): Promise<void> {
+    const { login, clientName, connectTimeoutMs, socketTimeoutMs } = this.#endpoint;
+    const ip = await this.#bounded(lookup, until, connectTimeoutMs, signal);
+    const wire = await this.#connect(ip, until, signal);
     const greetings = [
       login.length && wire.call(["AUTH", ...login]),
       // A read must see every earlier append, also one that went through another node.
@@ -80,10 +93,13 @@ export class Connection {
   /** Sends a pipeline. Rejects with a Failure for the first error. */
   send(commands: readonly Command[], until: number, signal?: AbortSignal): Promise<unknown[]> {
     const wire = this.#wire as Wire;
+    const { socket } = wire;
+    const written = socket.bytesWritten;
     const replies = Promise.all(commands.map((command) => wire.call(command)));
     wire.flush();
-    const uploadMs = wire.socket.writableLength / UPLOAD_BYTES_PER_MS;
-    return this.#bounded(replies, until, this.#endpoint.socketTimeoutMs + uploadMs, signal);
+    const bytes = socket.bytesWritten - written;
+    const silenceMs = this.#endpoint.socketTimeoutMs + bytes / UPLOAD_BYTES_PER_MS;
+    return this.#bounded(replies, until, silenceMs, signal, bytes >= UPLOAD_BYTES_MIN ? socket : undefined);
   }
 
   /**
@@ -105,36 +121,24 @@ export class Connection {
     this.#giveUp?.();
   }
 
-  /** Tries the host's addresses in turn until one is reached, as for a localhost that is also ::1. */
-  async #connect(until: number, signal?: AbortSignal): Promise<Wire> {
-    const endpoint = this.#endpoint;
-    const tls = endpoint.tls && tlsOptionsOf(endpoint);
-    const addresses = await this.#bounded(this.#addresses.inOrder(), until, endpoint.connectTimeoutMs, signal);
-    for (;;) {
-      this.address = addresses.shift();
-      const place = { host: this.address, port: endpoint.port };
-      const socket = tls ? connectTls({ ...place, ...tls }) : connect(place);
-      socket.setNoDelay().setKeepAlive(true, KEEP_ALIVE_MS).unref(); // only a request's timer keeps the process alive
-      this.#wire = new Wire(socket);
-      try {
-        await this.#bounded(once(socket, tls ? "secureConnect" : "connect"), until, endpoint.connectTimeoutMs, signal);
-        return this.#wire;
-      } catch (error) {
-        if (!addresses.length || (error as Failure).code === "TLS" || signal?.aborted || now() >= until) throw error;
-        this.#addresses.onFailure(`${this.address}`);
-      }
+  async #connect(ip: string, until: number, signal?: AbortSignal): Promise<Wire> {
+    const { tls, port, connectTimeoutMs } = this.#endpoint;
+    const socket = tls ? connectTls(tlsOptionsOf(this.#endpoint, ip)) : connect({ host: ip, port });
+    socket.setNoDelay().setKeepAlive(true, KEEP_ALIVE_MS).unref(); // only a request's timer keeps the process alive
+    this.#wire = new Wire(socket);
+    try {
+      await this.#bounded(once(socket, tls ? "secureConnect" : "connect"), until, connectTimeoutMs, signal);
+      return this.#wire;
+    } catch (error) {
+      throw new Unreached((error as Failure).message, (error as Failure).code);
     }
   }
 
-  /** Awaits `work` until the time `until`, or until no byte has arrived for `silenceMs`. */
-  #bounded<T>(work: Promise<T>, until: number, silenceMs: number, signal?: AbortSignal): Promise<T> {
-    let bytes = -1;
-    let heardAt = 0;
-    const end = () => {
-      const read = this.bytesRead;
-      if (read !== bytes) [bytes, heardAt] = [read, now()];
-      return Math.min(until, heardAt + silenceMs);
-    };
+  /** Awaits `work` until the time `until`, or until no byte has arrived, or left for an upload, in `silenceMs`. */
+  #bounded<T>(work: Promise<T>, until: number, silenceMs: number, signal?: AbortSignal, upload?: Socket): Promise<T> {
+    const progress = () => this.bytesRead - (upload ? queuedBytesOf(upload) : 0);
+    const silence = quietFor(silenceMs, progress, this.bytesRead);
+    const end = () => Math.min(until, silence());
     return new Promise((resolve, reject) => {
       const giveUp = () => {
         cancel();
@@ -149,7 +153,7 @@ export class Connection {
         },
         (error) => {
           cancel();
-          if (this.#giveUp === giveUp) reject(this.failureOf(error)); // otherwise it would close a newer socket
+          reject(error instanceof Failure ? error : this.failureOf(error));
         },
       );
     });
@@ -174,15 +178,21 @@ export class Connection {
   }
 }
 
-/** Reads the CA file again for each connection, so that a renewed one takes effect. */
-function tlsOptionsOf({ host, tls, caFile }: Endpoint): ConnectionOptions {
+/**
+ * Reads the CA file again for each connection, so that a renewed one takes effect. The socket gets the host's name and
+ * looks it up as `ip`, because without a `servername` Node checks the certificate against that name.
+ */
+function tlsOptionsOf({ host, port, tls, caFile }: Endpoint, ip: string): ConnectionOptions {
+  const lookup: LookupFunction = (_name, { all }, callback) =>
+    process.nextTick(callback, null, all ? [{ address: ip, family: isIP(ip) }] : ip, isIP(ip));
   try {
-    return { ...(!isIP(host) && { servername: host }), ...tls, ...(caFile && { ca: readFileSync(caFile) }) };
+    const ca = caFile && { ca: readFileSync(caFile) };
+    return { port, ...(!isIP(host) && { servername: host }), ...tls, ...ca, host: tls?.host ?? host, lookup };
   } catch (error) {
     throw tlsFailure(error as Error);
   }
 }
 
 function tlsFailure(error: Error): Failure {
-  return new Failure("TLS", `${error.message}. Check the host's name, and ssl_ca_certs or the option tls`);
+  return new Unreached(`${error.message}. Check the host's name, and ssl_ca_certs or the option tls`, "TLS");
 }

@@ -17,10 +17,15 @@ export interface Endpoint {
   connectTimeoutMs: number;
   idleTimeoutMs: number;
   maxConnections: number;
+  /** How long a call waits behind another's reply on a shared connection. */
+  stallMs: number;
 }
 
 // All SierraDB libraries take these parameters, so services can share a URL. Times are in seconds.
 const PARAMETERS = ["ssl_ca_certs", "socket_timeout", "socket_connect_timeout", "max_connections", "client_name"];
+const STALL_MS = 200;
+// A call with a short timeout gives up waiting behind another after this share of it.
+const STALL_SHARE = 0.25;
 
 /** The URL's query overrides the options. */
 export function parseEndpoint(text: string, options: ClientOptions): Endpoint {
@@ -41,6 +46,7 @@ export function parseEndpoint(text: string, options: ClientOptions): Endpoint {
     connectTimeoutMs: number("socket_connect_timeout", 1000, options.connectTimeoutMs ?? 2000),
     idleTimeoutMs: atLeast(1, "idleTimeoutMs", options.idleTimeoutMs ?? 30_000),
     maxConnections: number("max_connections", 1, options.maxConnections ?? 64),
+    stallMs: Math.min(STALL_MS, STALL_SHARE * (options.timeoutMs || Infinity)),
   };
 }
 

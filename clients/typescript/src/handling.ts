@@ -18,7 +18,7 @@ import { Loader } from "./loading.js";
 import type { Loop } from "./loops.js";
 import type { Session } from "./session.js";
 import { type Decided, GuardedView, type View } from "./view.js";
-import { alarm, now, unlessAborted } from "./waiting.js";
+import { alarm, now, onAbort, unlessAborted } from "./waiting.js";
 
 export type Handler<E extends EventType = EventType> = (
   view: View<E>,
@@ -80,17 +80,21 @@ export class Handling {
   /** Calls the handler, and stops waiting for it after `handlerTimeoutMs` or at a shutdown's cutoff. */
   async #call(view: View, event: RecordedEvent, count: number): Promise<Decided> {
     const { handler, handlerTimeoutMs } = this.options;
-    const [stopping, cutoff] = [this.loop.stop.signal, this.loop.cutoff.signal];
-    const call = (signal: AbortSignal) => unlessAborted(handler(view, event, { count, signal, stopping }), signal);
-    if (handlerTimeoutMs === Infinity) return call(cutoff);
-    const [timeout, until] = [new AbortController(), now() + handlerTimeoutMs];
+    const [stop, cutoff] = [this.loop.stop.signal, this.loop.cutoff.signal];
+    // Each call has signals of its own, since the listeners that handlers leave would pile up on the loop's.
+    const [ending, stopping] = [new AbortController(), new AbortController()];
+    const until = now() + handlerTimeoutMs;
     const expire = () =>
-      timeout.abort(cutoff.reason ?? new DOMException(`the handler took over ${handlerTimeoutMs} ms`, "TimeoutError"));
-    const cancel = alarm(() => until, cutoff, expire);
+      ending.abort(cutoff.reason ?? new DOMException(`the handler took over ${handlerTimeoutMs} ms`, "TimeoutError"));
+    const cancels = [
+      handlerTimeoutMs === Infinity ? onAbort(cutoff, expire) : alarm(() => until, cutoff, expire),
+      onAbort(stop, () => stopping.abort(stop.reason)),
+    ];
     try {
-      return await call(timeout.signal);
+      const { signal } = ending;
+      return await unlessAborted(handler(view, event, { count, signal, stopping: stopping.signal }), signal);
     } finally {
-      cancel();
+      for (const cancel of cancels) cancel();
     }
   }
 }

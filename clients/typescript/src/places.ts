@@ -1,15 +1,16 @@
-// Gets one try of a request a place among its node's connections. No bucket's requests can take all places.
+// Gets one try of a request a place among its node's connections. No stream or bucket can take all places.
 //
 // A bucket is a shard of the store. A node has a semaphore of `maxConnections` places, and a seat is a permit that this
-// try holds. When the node is busy, a request must first get a seat in its bucket's smaller share, so a stopped bucket
-// leaves places for the others. A single command within one bucket may instead join a lane, a pipelined connection that
-// many calls share, and then needs no seat. Nor does an unpooled request, such as a blocking read.
+// try holds. When the node is busy, a request must first get a seat in the smaller shares of its partition keys and of
+// its bucket, so a locked stream or a stopped bucket leaves places for the others. A single command within one bucket
+// may instead join a lane, a pipelined connection that many calls share, and then needs no seat. Nor does an unpooled
+// request, such as a blocking read.
 
 import type { Lane } from "./lane.js";
 import type { Node } from "./node.js";
 import type { Router } from "./router.js";
 import type { RequestOptions } from "./session.js";
-import { now, type Semaphore } from "./waiting.js";
+import { quietFor, type Semaphore } from "./waiting.js";
 
 // A request whose tries have no deadline waits at least this long for a connection.
 const QUEUE_MS_MIN = 5000;
@@ -30,6 +31,8 @@ export class Place {
   isRefused = false;
   #laneKey?: number;
   #seats: Semaphore[] = [];
+  /** The numbers of the partition keys whose shares it has asked for. */
+  #keys: number[] = [];
 
   constructor(
     private readonly router: Router,
@@ -55,25 +58,31 @@ export class Place {
   async takeSeats(deadline: number, until: number): Promise<void> {
     const { router, node } = this;
     const { stream, traffic, signal } = this.options;
+    const streams = traffic?.streams ?? (stream ? [stream] : []);
     const isLimited = router.hasSeveralBuckets && node.isBusy;
-    const share = isLimited && node.shareOf(router.bucketOf(traffic?.streams ?? (stream ? [stream] : [])));
-    const end = until < Infinity ? deadline : Math.max(deadline, now() + QUEUE_MS_MIN);
+    // All requests take their keys' shares in one order, so no two wait for each other.
+    this.#keys = isLimited ? router.numbersOf(streams) : [];
+    const shares = this.#keys.map((number) => () => node.keyShareOf(number));
+    if (isLimited) shares.push(() => node.shareOf(router.bucketOf(streams)));
+    const patience = until < Infinity ? () => deadline : quietFor(QUEUE_MS_MIN, () => 0);
+    const end = () => Math.max(deadline, patience());
     let hasWaited = false;
-    for (const seats of share ? [share, node.places] : [node.places]) {
+    for (const find of [...shares, () => node.places]) {
+      const seats = find();
       if (!seats.tryAcquire()) {
         hasWaited = true;
-        this.isRefused = !(await seats.acquire(() => end, signal));
+        this.isRefused = !(await seats.acquire(end, signal));
         if (this.isRefused) return;
       }
       this.#seats.push(seats);
     }
     if (node.places.taken > BUSY_PLACES_MIN) await router.learnLayout(node, until, signal);
     if (!hasWaited) return;
-    this.node = await router.choose(stream, until, signal); // the calls before it may have found that node silent
+    const chosen = await router.choose(stream, until, signal); // the calls before it may have found that node silent
+    if (chosen !== node) this.leave();
+    this.node = chosen;
     if (this.joinLane()) return this.leave();
-    if (this.node === node) return;
-    this.leave();
-    return this.takeSeats(deadline, until);
+    if (chosen !== node) return this.takeSeats(deadline, until);
   }
 
   /** Releases the seats. After a reply, the connection and its seat may instead become its bucket's missing lane. */
@@ -82,6 +91,7 @@ export class Place {
       this.#seats.pop();
     }
     for (const seats of this.#seats.splice(0)) seats.release();
+    for (const number of this.#keys.splice(0)) this.node.forgetKeyShare(number);
     if (this.lane && this.router.isClosed) this.node.closeIdle();
   }
 }

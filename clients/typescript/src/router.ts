@@ -1,5 +1,5 @@
 // Chooses the node that gets a request: the leader of its stream's bucket (shard) if that is known, or else a listed
-// node, one of the client's URLs. Any node answers correctly, so the leader only saves a hop.
+// node, which is any address of the client's URLs. Any node answers correctly, so the leader only saves a hop.
 //
 // ELEADER's table, which is fetched again after TABLE_MS, names each bucket's leader and each node's boot id, a number
 // that changes when the node restarts. A leader's announced address may lead elsewhere from here, even to another
@@ -11,12 +11,15 @@
 
 import type { Failure } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
+import { Host } from "./host.js";
 import { partitionNumberOf } from "./keys.js";
-import { Node } from "./node.js";
+import type { Node } from "./node.js";
 import { asMap } from "./resp.js";
 import { now } from "./waiting.js";
 
 const TABLE_MS = 5000;
+// A call that can do without a node's table waits at most this long for it.
+const ASK_MS = 1000;
 const AVOID_MS_MIN = 5000;
 const AVOID_MS_MAX = 600_000;
 const NUMBERS_MAX = 4096;
@@ -36,11 +39,11 @@ interface Leader {
 }
 
 export class Router {
-  readonly listed: Node[];
   current: Node;
-  readonly #announced = new Map<string, Node>();
+  readonly #hosts: Host[];
+  readonly #announced = new Map<string, Host>();
   readonly #byBoot = new Map<number, Node>();
-  readonly #avoided = new Map<Node, { until: number; ms: number }>();
+  readonly #avoided = new WeakMap<Node, { until: number; ms: number }>();
   readonly #numbers = new Map<string, number>();
   #table?: Table;
   #tableUntil = 0;
@@ -52,12 +55,18 @@ export class Router {
     private readonly routes: boolean,
     private readonly closed: AbortSignal,
   ) {
-    this.listed = endpoints.map((endpoint) => new Node(endpoint, closed));
-    if (!this.listed[0]) throw new TypeError("expected the URL of at least one node, such as redis://localhost:9090");
-    this.current = this.listed[0];
+    this.#hosts = endpoints.map((endpoint) => new Host(endpoint, closed));
+    const [first] = this.listed;
+    if (!first) throw new TypeError("expected the URL of at least one node, such as redis://localhost:9090");
+    this.current = first;
     closed.addEventListener("abort", () => {
       for (const node of this.nodes()) node.closeIdle();
     });
+  }
+
+  /** The nodes of the client's URLs. A name has one until it has been looked up. */
+  get listed(): Node[] {
+    return this.#hosts.flatMap(({ nodes }) => nodes);
   }
 
   get isClosed(): boolean {
@@ -69,7 +78,7 @@ export class Router {
   }
 
   nodes(): Node[] {
-    return [...this.listed, ...this.#announced.values()];
+    return [...this.#hosts, ...this.#announced.values()].flatMap(({ nodes }) => nodes);
   }
 
   /** Returns nothing unless all of these streams are known to be in one bucket. */
@@ -85,18 +94,24 @@ export class Router {
     return bucket;
   }
 
+  /** Returns a number for each partition key of these streams, in ascending order. Few keys have the same number. */
+  numbersOf(streams: readonly string[]): number[] {
+    const numbers = streams.filter((stream) => !stream.startsWith("$")).map((stream) => this.#numberOf(stream));
+    return [...new Set(numbers)].sort((a, b) => a - b);
+  }
+
   /** Asks for the numbers of partitions and buckets now and then. With `routes`, `choose` does that instead. */
   async learnLayout(node: Node, until: number, signal?: AbortSignal): Promise<void> {
     if (this.routes || now() < this.#tableUntil) return;
     this.#tableUntil = now() + TABLE_MS;
-    await this.#ask(node, until, signal);
+    await this.#ask(node, until, Infinity, signal);
   }
 
   async choose(stream: string | undefined, until: number, signal?: AbortSignal): Promise<Node> {
     if (!stream || !this.routes || stream.startsWith("$")) return this.current;
     if (now() >= this.#tableUntil) {
       this.#tableUntil = now() + TABLE_MS;
-      this.#table = await this.#ask(this.current, until, signal);
+      this.#table = await this.#fetchTable(until, signal);
     }
     const table = this.#table;
     if (!table || table.boots.length < 2) return this.current;
@@ -109,7 +124,14 @@ export class Router {
 
   /** Notes that a node has failed, so that the next request goes to another listed node if there is one. */
   onFailure(node: Node): void {
-    if (node === this.current) this.current = this.listed[(this.listed.indexOf(node) + 1) % this.listed.length] ?? node;
+    if (node === this.current) {
+      const { listed } = this;
+      const at = listed.indexOf(node);
+      // An address that its name has lost is followed by the first that the name has now.
+      const next =
+        at < 0 ? listed.find(({ endpoint }) => endpoint === node.endpoint) : listed[(at + 1) % listed.length];
+      this.current = next ?? node;
+    }
     for (const [boot, known] of this.#byBoot) if (known === node) this.#byBoot.delete(boot);
     this.#avoid(node);
   }
@@ -134,30 +156,50 @@ export class Router {
     return true;
   }
 
+  /** Asks the current node, and after a failure the other addresses of its name. */
+  async #fetchTable(until: number, signal?: AbortSignal): Promise<Table | undefined> {
+    const { endpoint } = this.current;
+    const limitMs = this.#table ? ASK_MS : Infinity;
+    for (const asked = new Set<Node>(); this.current.endpoint === endpoint && !asked.has(this.current); ) {
+      asked.add(this.current);
+      const table = await this.#ask(this.current, until, limitMs, signal);
+      if (table) return table;
+    }
+    return undefined;
+  }
+
   async #search({ boots }: Table, leader: Leader, boot: number, until: number, signal?: AbortSignal): Promise<void> {
     for (const known of this.#byBoot.keys()) if (!boots.includes(known)) this.#byBoot.delete(known);
-    for (const node of [...this.listed, ...this.#announcedBy(leader)]) {
+    const candidates = new Set(this.#candidatesFor(leader));
+    for (const node of candidates) {
       // It is avoided while it is asked, so that other calls don't wait for it as well.
       if ([...this.#byBoot.values()].includes(node) || !this.#avoid(node)) continue;
-      const table = await this.#ask(node, until, signal);
+      const table = await this.#ask(node, until, ASK_MS, signal);
       const own = table?.boots[table.node];
       if (own && boots.includes(own)) this.#avoided.delete(node);
       if (own === boot || signal?.aborted) return;
+      for (const found of this.#candidatesFor(leader)) candidates.add(found); // a lookup may have added addresses
     }
   }
 
-  #announcedBy({ host, port }: Leader): Node[] {
-    if (!host || !port) return [];
-    const endpoint = { ...this.current.endpoint, host: host.toString(), port };
-    const node = this.#announced.get(`${host}:${port}`) ?? new Node(endpoint, this.closed);
-    this.#announced.set(node.address, node);
-    return [node];
+  /** Returns the listed nodes, those with the leader's announced address first. If none has it, it comes last. */
+  #candidatesFor({ host, port }: Leader): Node[] {
+    const { listed } = this;
+    if (!host || !port) return listed;
+    const [name, address] = [host.toString(), `${host}:${port}`];
+    const likely = listed.filter((node) => node.address === address || `${node.ip}:${node.endpoint.port}` === address);
+    if (likely.length) return [...likely, ...listed];
+    const announced =
+      this.#announced.get(address) ?? new Host({ ...this.current.endpoint, host: name, port }, this.closed);
+    this.#announced.set(address, announced);
+    return [...listed, ...announced.nodes];
   }
 
   /** Fetches a node's table, in at most half of the time left: a silent node must leave some for the request itself. */
-  async #ask(node: Node, until: number, signal?: AbortSignal): Promise<Table | undefined> {
+  async #ask(node: Node, until: number, limitMs: number, signal?: AbortSignal): Promise<Table | undefined> {
     try {
-      const table = asMap<Table>((await node.send([["ELEADER"]], (now() + until) / 2, signal))[0]);
+      const end = Math.min((now() + until) / 2, now() + limitMs);
+      const table = asMap<Table>((await node.send([["ELEADER"]], end, signal))[0]);
       const boot = table.boots?.[table.node];
       if (!boot) return undefined;
       if (this.listed.includes(node) || this.#table?.boots.includes(boot)) {

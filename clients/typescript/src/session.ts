@@ -6,7 +6,8 @@
 // thus means that the write has had no effect.
 //
 // For each try, the router chooses a node, and a Place gets a slot among that node's connections or joins a lane, a
-// pipelined connection that calls share. WRONGVER, a failed condition, becomes a ConflictError. The loops are the
+// pipelined connection that calls share. A try that is held up in its lane is in doubt like any without a reply, but is
+// repeated at once, on a connection of its own. WRONGVER, a failed condition, becomes a ConflictError. The loops are the
 // client's running workers, projections and subscriptions.
 
 import { inspect } from "node:util";
@@ -15,7 +16,9 @@ import { Failure } from "./connection.js";
 import { Converter } from "./converting.js";
 import { parseEndpoint } from "./endpoint.js";
 import { ConflictError, RefusedError, RestoredError, UnavailableError, UnknownOutcomeError } from "./errors.js";
+import { HeldUp } from "./lane.js";
 import { Loops } from "./loops.js";
+import { Misses } from "./misses.js";
 import type { Node } from "./node.js";
 import type { CallOptions, ClientOptions, Hooks, Logger } from "./options.js";
 import { Place, type Traffic } from "./places.js";
@@ -115,31 +118,38 @@ export class Session {
     const { signal, stop, deadline = this.deadline() } = options;
     const until =
       options.deadline && this.#timeoutMs ? deadline + Math.min(GRACE * this.#timeoutMs, GRACE_MS_MAX) : Infinity;
-    const untrusted: Node[] = [];
+    let misses: Misses | undefined;
+    let tryOptions = options;
     const cutoffs = this.#cutoffs;
     let isInDoubt = false;
     signal?.throwIfAborted();
     for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
-      const [node, result] = await this.#tryOnce(commands, options, deadline, until);
+      const [node, result] = await this.#tryOnce(commands, tryOptions, deadline, until);
       if (!(result instanceof Failure)) return result;
       if (result.code === "WRONGVER") throw new ConflictError(result.message);
       if (result.wasSent && mayBeDone(result, options)) {
         isInDoubt = Boolean(options.writes);
         options.onDoubt?.();
       }
-      let refusal = refusalOf(result, node);
-      let isTemporary = TEMPORARY.includes(refusal.code);
+      if (result instanceof HeldUp) {
+        tryOptions = { ...options, traffic: options.traffic && { ...options.traffic, kind: "alone" } };
+        continue;
+      }
+      misses ??= new Misses();
+      misses.add(node, result);
+      const rejection = misses.finalRejection(this.#router.listed);
+      let refusal = rejection ? refusalOf(rejection[1], rejection[0]) : refusalOf(result, node);
+      let isTemporary = TEMPORARY.includes(refusal.code) || (refusal.code === "TLS" && !rejection);
       if (!options.isRaw && OLDER_SERVER.test(refusal.text)) {
         refusal = new RefusedError("UPGRADE", `this needs SierraDB 0.5.0 on all nodes: ${refusal.text}`, node.address);
         isTemporary = isInDoubt;
-      } else if (refusal.code === "TLS") {
-        untrusted.push(node); // a single node's certificate may have expired
-        isTemporary = this.#router.listed.some((listed) => !untrusted.includes(listed));
       }
       if (!isTemporary && (!isInDoubt || FINAL.includes(refusal.code))) throw refusal;
       if (!signal?.aborted) this.#router.onFailure(node);
-      if (isTemporary && cutoffs === this.#cutoffs)
+      if (isTemporary && cutoffs === this.#cutoffs) {
+        if (misses.leadTo(this.#router.current, node)) continue;
         await sleepUntil(Math.min(now() + (pauseMs * (1 + Math.random())) / 2, deadline), signal ?? stop);
+      }
       if (!isTemporary || signal?.aborted || stop?.aborted || now() >= deadline || cutoffs < this.#cutoffs)
         this.#giveUp(refusal, isInDoubt, signal);
     }
@@ -148,8 +158,13 @@ export class Session {
   /** Pings the listed nodes in turn. The first that replies gets the next requests. */
   async ping(signal?: AbortSignal): Promise<void> {
     const refusals: RefusedError[] = [];
+    const misses = new Misses();
+    // A name's further addresses are known only after its first try.
+    const tried = new Set<Node>();
+    const untried = () => this.#router.listed.find((node) => !tried.has(node));
     signal?.throwIfAborted();
-    for (const node of this.#router.listed) {
+    for (let node = untried(); node; node = untried()) {
+      tried.add(node);
       try {
         await node.send([["PING"]], Infinity, signal);
         this.#router.current = node;
@@ -159,9 +174,10 @@ export class Session {
         const refusal = refusalOf(error as Failure, node);
         if (refusal.code !== "TLS" && !TEMPORARY.includes(refusal.code)) throw refusal;
         refusals.push(refusal);
+        misses.add(node, error as Failure);
       }
     }
-    if (refusals.every(({ code }) => code === "TLS")) throw refusals[0];
+    if (misses.finalRejection(this.#router.listed)) throw refusals.find(({ code }) => code === "TLS");
     const places = refusals.map(({ address, text }) => `${address} (${text})`);
     throw new UnavailableError(`Can't reach SierraDB at ${places.join(" or ")}`);
   }
@@ -187,7 +203,7 @@ export class Session {
       if (!(error instanceof Failure)) throw error;
       result = error;
       // The router must know of the failure before a waiting call gets this place.
-      if (error.code === "CONNECTION" && !signal?.aborted) this.#router.onFailure(node);
+      if (error.code === "CONNECTION" && !(error instanceof HeldUp) && !signal?.aborted) this.#router.onFailure(node);
     } finally {
       place.leave(Array.isArray(result));
     }

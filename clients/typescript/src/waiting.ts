@@ -4,6 +4,7 @@
 import { setMaxListeners } from "node:events";
 
 const TIMER_MS_MAX = 2 ** 31 - 1;
+const QUIET_LOOKS = 4;
 
 export const now = (): number => performance.now();
 
@@ -31,6 +32,21 @@ export function alarm(until: () => number, signal: AbortSignal | undefined, expi
   const stopListening = onAbort(signal, arm);
   arm();
   return cancel;
+}
+
+/**
+ * Returns an `until` for `alarm`, which comes once `progress` has stayed the same for `ms`. It counts its looks at the
+ * progress, not the time between them. So a stall of the event loop, in which nothing can progress, counts as one look.
+ */
+export function quietFor(ms: number, progress: () => number, seen = progress()): () => number {
+  let [last, looks, lookAt] = [seen, 0, now() + ms / QUIET_LOOKS];
+  return () => {
+    if (now() < lookAt) return lookAt;
+    const current = progress();
+    [last, looks] = [current, current === last ? looks + 1 : 0];
+    if (looks < QUIET_LOOKS) lookAt = now() + ms / QUIET_LOOKS;
+    return lookAt;
+  };
 }
 
 /** Sleeps until the given time. An abort ends the sleep early, without an error. */
