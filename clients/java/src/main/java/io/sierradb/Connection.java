@@ -1,6 +1,8 @@
 package io.sierradb;
 
 import java.io.IOException;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.security.GeneralSecurityException;
 import java.security.cert.CertificateException;
@@ -9,8 +11,8 @@ import java.util.List;
 import java.util.Objects;
 
 /**
- * A connection to a node, which serves one caller at a time. Its first use connects, sets up TLS,
- * logs in and selects linearizable reads.
+ * A connection to a node, which serves one caller at a time. Opening it connects, sets up TLS, logs
+ * in and selects linearizable reads.
  *
  * <p>The connection counts as open only after an exchange whose replies were all read. After a
  * timeout, an interrupt or a pipeline with an error, its owner therefore closes it, so nobody gets
@@ -22,15 +24,16 @@ final class Connection {
   private static final long FRESH_NS = 500_000;
 
   private final Endpoint endpoint;
-  private final Addresses addresses;
   private DeadlineSocket socket;
   private Resp resp;
   private volatile boolean isOpen;
   private volatile long answeredAt;
 
-  Connection(Endpoint endpoint, Addresses addresses) {
+  /** The connection may finish its call, but gets no new one. */
+  volatile boolean isRetired;
+
+  Connection(Endpoint endpoint) {
     this.endpoint = endpoint;
-    this.addresses = addresses;
   }
 
   boolean isUnusedFor(long ms) {
@@ -48,18 +51,19 @@ final class Connection {
     return System.nanoTime() - answeredAt < FRESH_NS || socket.isQuiet();
   }
 
-  /**
-   * Sends a pipeline by the time {@code until}, and connects first if need be. Throws the first
-   * error among the replies.
-   */
-  List<Object> send(List<Words> commands, long until) throws Failure {
-    boolean wasSent = false;
+  void open(InetAddress ip, long until) throws Failure {
+    connect(ip, until);
     try {
-      if (!isOpen) {
-        open(until);
-      }
+      greet(until);
+    } catch (IOException e) {
+      throw new Failure("CONNECTION", describe(e), false);
+    }
+  }
+
+  /** Sends a pipeline by the time {@code until}. Throws the first error among the replies. */
+  List<Object> send(List<Words> commands, long until) throws Failure {
+    try {
       isOpen = false;
-      wasSent = true;
       List<Object> replies = exchange(commands, until);
       answeredAt = System.nanoTime();
       // The watches and other state of a failed pipeline must not reach the next caller.
@@ -67,20 +71,8 @@ final class Connection {
       check(replies, true);
       isOpen = true;
       return replies;
-    } catch (IOException | GeneralSecurityException e) {
-      if (socket.getInetAddress() != null && !Time.isInterrupted()) {
-        addresses.onFailure(socket.getInetAddress());
-      }
-      if (!wasSent
-          && (e instanceof GeneralSecurityException
-              || e.getCause() instanceof CertificateException)) {
-        throw new Failure(
-            "TLS",
-            e.getMessage() + ". Check the host's name, and ssl_ca_certs or the SSLContext",
-            false);
-      }
-      throw new Failure(
-          "CONNECTION", Objects.requireNonNullElse(e.getCause(), e).toString(), wasSent);
+    } catch (IOException e) {
+      throw new Failure("CONNECTION", describe(e), true);
     }
   }
 
@@ -90,16 +82,27 @@ final class Connection {
     }
   }
 
-  private void open(long until) throws IOException, GeneralSecurityException, Failure {
-    socket = new DeadlineSocket();
-    socket.limit(until, endpoint.connectTimeoutMs());
-    socket.open(addresses, endpoint.port());
-    socket.limit(until, endpoint.socketTimeoutMs());
-    Socket top =
-        endpoint.tls() == null
-            ? socket
-            : endpoint.tls().handshake(socket, endpoint.host(), endpoint.port());
-    resp = new Resp(top.getInputStream(), top.getOutputStream(), endpoint.toString());
+  private void connect(InetAddress ip, long until) throws Failure {
+    try {
+      socket = new DeadlineSocket();
+      socket.limit(until, endpoint.connectTimeoutMs());
+      socket.open(new InetSocketAddress(ip, endpoint.port()));
+      socket.limit(until, endpoint.socketTimeoutMs());
+      Socket top =
+          endpoint.tls() == null
+              ? socket
+              : endpoint.tls().handshake(socket, endpoint.host(), endpoint.port());
+      resp = new Resp(top.getInputStream(), top.getOutputStream(), endpoint.toString());
+    } catch (IOException | GeneralSecurityException e) {
+      if (e instanceof GeneralSecurityException || e.getCause() instanceof CertificateException) {
+        throw Failure.unreached(
+            "TLS", e.getMessage() + ". Check the host's name, and ssl_ca_certs or the SSLContext");
+      }
+      throw Failure.unreached("CONNECTION", describe(e));
+    }
+  }
+
+  private void greet(long until) throws IOException, Failure {
     var greetings = new ArrayList<Words>();
     if (!endpoint.login().isEmpty()) {
       greetings.add(new Words("AUTH", endpoint.login()));
@@ -119,6 +122,10 @@ final class Connection {
   private List<Object> exchange(List<Words> commands, long until) throws IOException {
     socket.limit(until, endpoint.socketTimeoutMs());
     return resp.exchange(commands);
+  }
+
+  private static String describe(Exception e) {
+    return Objects.requireNonNullElse(e.getCause(), e).toString();
   }
 
   /**

@@ -15,17 +15,24 @@ import java.nio.channels.Selector;
 import java.nio.channels.SocketChannel;
 import java.nio.channels.UnsupportedAddressTypeException;
 import java.util.Arrays;
-import java.util.Iterator;
 
 /**
  * A socket whose reads and writes end at a deadline, after a silence, and on an interrupt. A plain
  * one has only a timeout for each read. This one wraps a non-blocking channel, and closes it when a
  * wait runs out of time. It overrides only the methods that a connection and TLS use. Times are
  * monotonic milliseconds.
+ *
+ * <p>A request whose bytes still leave the kernel's queue isn't silence.
  */
 final class DeadlineSocket extends Socket {
   // A channel copies all that it is offered into a buffer, which it keeps for the thread.
   private static final int WRITE_BYTES_MAX = 128 << 10;
+  // A request of this size is an upload, whose progress is watched. Proxies have buffers that hide
+  // some of it, so an upload also gets the time that a slow link would need for what they hold.
+  private static final long UPLOAD_BYTES_MIN = 16 << 10;
+  private static final long UPLOAD_BYTES_PER_MS = 1000;
+  private static final long HIDDEN_BYTES_MAX = 4 << 20;
+  private static final long LOOKS_PER_SILENCE = 4;
 
   private final ByteBuffer probe = ByteBuffer.allocate(1);
   private SocketChannel channel;
@@ -33,6 +40,8 @@ final class DeadlineSocket extends Socket {
   private InetSocketAddress address;
   private long until;
   private long silenceMs;
+  // Counts the bytes that were written since the last one arrived.
+  private long unansweredBytes;
   // Right after a write, a read waits first, because it would find nothing yet.
   private boolean hasJustWritten;
 
@@ -46,24 +55,7 @@ final class DeadlineSocket extends Socket {
     this.silenceMs = silenceMs;
   }
 
-  /** Tries the host's addresses in turn, as for a localhost that is also ::1. */
-  void open(Addresses host, int port) throws IOException {
-    long lookupEnd = Math.min(until, Time.now() + silenceMs);
-    for (Iterator<InetAddress> addresses = host.inOrder(lookupEnd).iterator(); ; ) {
-      try {
-        open(new InetSocketAddress(addresses.next(), port));
-        return;
-      } catch (IOException e) {
-        close();
-        host.onFailure(getInetAddress());
-        if (!addresses.hasNext()) {
-          throw e;
-        }
-      }
-    }
-  }
-
-  private void open(InetSocketAddress target) throws IOException {
+  void open(InetSocketAddress target) throws IOException {
     address = target;
     selector = Selector.open();
     channel = SocketChannel.open();
@@ -107,6 +99,7 @@ final class DeadlineSocket extends Socket {
         for (; count == 0 && length > 0; count = channel.read(buffer)) {
           await(SelectionKey.OP_READ);
         }
+        unansweredBytes = 0;
         return count;
       }
     };
@@ -130,6 +123,7 @@ final class DeadlineSocket extends Socket {
             await(SelectionKey.OP_WRITE);
           }
           done += count;
+          unansweredBytes += count;
         }
         hasJustWritten = true;
       }
@@ -138,10 +132,19 @@ final class DeadlineSocket extends Socket {
 
   private void await(int operation) throws IOException {
     channel.register(selector, operation);
-    long end = Math.min(until, Time.now() + silenceMs);
+    boolean isUpload = unansweredBytes >= UPLOAD_BYTES_MIN;
+    long patienceMs = silenceMs + Math.min(unansweredBytes, HIDDEN_BYTES_MAX) / UPLOAD_BYTES_PER_MS;
+    long stepMs = isUpload ? patienceMs / LOOKS_PER_SILENCE + 1 : patienceMs;
+    long queued = 0;
+    long end = Math.min(until, Time.now() + patienceMs);
     for (long left = end - Time.now(); left > 0 && !Time.isInterrupted(); left = end - Time.now()) {
-      if (selector.select(key -> {}, left) > 0) {
+      if (selector.select(key -> {}, Math.min(left, stepMs)) > 0) {
         return;
+      }
+      long before = queued;
+      queued = isUpload ? SendQueue.bytesOf(channel.socket().getLocalPort(), getPort()) : 0;
+      if (queued != before) {
+        end = Math.min(until, Time.now() + patienceMs);
       }
     }
     close();

@@ -19,14 +19,51 @@ final class Failure extends Exception {
   private static final Pattern OLDER_SERVER =
       Pattern.compile(
           "unknown command|unexpected string '(STATE|AFTER|stream_name)'|syntax error$");
+  // These errors tell of a node that is silent, cut off or starting. TRYAGAIN may concern a single
+  // stream.
+  private static final Set<String> OF_NODE =
+      Set.of("CONNECTION", "READONLY", "CLUSTERDOWN", "LOADING", "TIMEOUT", "UPGRADE", "WRITEERR");
+
+  /** How far a try has come. */
+  private enum Stage {
+    LOOKING_UP,
+    CONNECTING,
+    UNSENT,
+    SENT
+  }
 
   final String code;
-  private final boolean wasSent;
+  private final Stage stage;
 
   Failure(String code, String text, boolean wasSent) {
+    this(code, text, wasSent ? Stage.SENT : Stage.UNSENT);
+  }
+
+  private Failure(String code, String text, Stage stage) {
     super(text, null, false, false);
     this.code = code;
-    this.wasSent = wasSent;
+    this.stage = stage;
+  }
+
+  static Failure slowLookup(String host) {
+    return new Failure("CONNECTION", "the lookup of " + host + " takes too long", Stage.LOOKING_UP);
+  }
+
+  /** The address can't be connected to, but another address of the same name may serve the try. */
+  static Failure unreached(String code, String text) {
+    return new Failure(code, text, Stage.CONNECTING);
+  }
+
+  boolean isSlowLookup() {
+    return stage == Stage.LOOKING_UP;
+  }
+
+  boolean isUnreached() {
+    return stage == Stage.CONNECTING;
+  }
+
+  boolean isOfNode() {
+    return OF_NODE.contains(code);
   }
 
   boolean isTemporary() {
@@ -40,7 +77,7 @@ final class Failure extends Exception {
   boolean mayBeDone(boolean isRaw) {
     boolean isUnstored =
         code.equals("WRITEERR") && getMessage().contains("nothing was stored") && !isRaw;
-    return wasSent && PERHAPS_DONE.contains(code) && !isUnstored;
+    return stage == Stage.SENT && PERHAPS_DONE.contains(code) && !isUnstored;
   }
 
   /** Tells whether an earlier copy of the request must have got this error, too. */

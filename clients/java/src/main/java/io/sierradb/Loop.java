@@ -30,10 +30,19 @@ final class Loop {
     return thread;
   }
 
-  /** Starts a thread that keeps the JVM alive. The loop has logged its exception by itself. */
-  static void start(String name, Runnable task) {
+  /**
+   * Makes a thread for the application's code. It is no daemon, because the threads that it starts
+   * would inherit that, and the JVM would exit in the middle of their work.
+   */
+  static Thread thread(String name, Runnable task) {
     var thread = new Thread(task, name);
     thread.setDaemon(false);
+    return thread;
+  }
+
+  /** Starts a thread that keeps the JVM alive. The loop has logged its exception by itself. */
+  static void start(String name, Runnable task) {
+    Thread thread = thread(name, task);
     thread.setUncaughtExceptionHandler((ended, e) -> Session.LOG.debug("{} has ended", name, e));
     thread.start();
   }

@@ -1,8 +1,10 @@
 package io.sierradb;
 
+import java.net.InetAddress;
 import java.util.Deque;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedDeque;
@@ -11,12 +13,16 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BooleanSupplier;
 
 /**
- * Keeps the pool of connections to one server, and sends each try of a request on one of them.
+ * Keeps the pool of connections to one IP address, and sends each try of a request on one of them.
  *
  * <p>A connection serves one try at a time, and then waits in the idle list, from which a timer
  * removes the unused ones. A place is one of the {@code maxConnections} slots, and a bucket is a
- * shard of the store. Callers take their places themselves, from the semaphores {@code places} and
- * {@link #shareOf}, before they call {@link #send}.
+ * shard of the store. Callers take their places themselves, from the semaphores {@code places},
+ * {@link #shareOf} and {@link #keyShareOf}, before they call {@link #send}.
+ *
+ * <p>After a failure of the node, its connections are retired. A firewall may have dropped them
+ * all, and each would time out. And if the address is a load balancer's, only a new connection can
+ * reach another server.
  */
 final class Node {
   // Once this share of the places is taken, further requests count against their bucket's share.
@@ -24,26 +30,61 @@ final class Node {
   // that span it leave some places free.
   private static final double BUSY_SHARE = 0.5;
   private static final double BUCKET_SHARE = 0.2;
+  // The requests of one partition key get only a part of their bucket's share, so a locked stream
+  // leaves places, too.
+  private static final double KEY_SHARE = 0.05;
+  // Error replies retire the connections at most this often, or the retries of many calls would use
+  // up the local ports.
+  private static final long RETIREMENT_MS = 250;
   private static final int SWEEPS_PER_IDLE_TIME = 4;
 
+  /** Finds a node's IP address for a new connection, by that time. */
+  interface Locator {
+    InetAddress locate(Node node, long until) throws Failure;
+  }
+
   final Endpoint endpoint;
+
+  /** The URL's host and port, for errors and hooks. */
   final String address;
+
+  /** The address is null until the host's name has been looked up. */
+  volatile InetAddress ip;
 
   /** Limits the connections of the requests that don't block. */
   final Places places;
 
+  private final Set<Connection> open = ConcurrentHashMap.newKeySet();
   private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
   private final Map<Integer, Places> shares = new ConcurrentHashMap<>();
+  private final Map<Integer, Places> keyShares = new ConcurrentHashMap<>();
   private final AtomicBoolean hasTimer = new AtomicBoolean();
-  private final Addresses addresses;
   private final BooleanSupplier isClosed;
+  private final Locator locator;
+  private volatile long retiredAt = -RETIREMENT_MS;
 
-  Node(Endpoint endpoint, BooleanSupplier isClosed) {
+  Node(Endpoint endpoint, BooleanSupplier isClosed, Locator locator) {
     this.endpoint = endpoint;
     this.isClosed = isClosed;
+    this.locator = locator;
     address = endpoint.toString();
     places = new Places(endpoint.maxConnections());
-    addresses = new Addresses(endpoint.host());
+  }
+
+  /** Tells whether both nodes are addresses of the same URL's host. */
+  boolean hasUrlOf(Node other) {
+    return endpoint.equals(other.endpoint);
+  }
+
+  /** Tells whether this node has that port, and that host as its name or as its IP address. */
+  boolean isAt(Endpoint place) {
+    return endpoint.port() == place.port()
+        && (endpoint.host().equals(place.host())
+            || (ip != null && ip.getHostAddress().equals(place.host())));
+  }
+
+  boolean isConnected() {
+    return !open.isEmpty();
   }
 
   boolean isBusy() {
@@ -56,22 +97,37 @@ final class Node {
     return shares.computeIfAbsent(bucket, key -> new Places(count));
   }
 
+  /**
+   * Returns the same for a partition key's number. A caller that is done with it must call {@link
+   * #forgetKeyShare}. If that races with this method, the key has two shares for one try.
+   */
+  Places keyShareOf(int number) {
+    long count = (long) Math.ceil(KEY_SHARE * endpoint.maxConnections());
+    return keyShares.computeIfAbsent(number, key -> new Places(count));
+  }
+
+  void forgetKeyShare(int number) {
+    keyShares.computeIfPresent(number, (key, share) -> share.taken() == 0 ? null : share);
+  }
+
   /** Makes one try, which ends by that time. */
   List<Object> send(List<Words> commands, long until) throws Failure {
     Connection connection = take();
     try {
+      if (!connection.isOpen()) {
+        long lookupEnd = Math.min(until, Time.now() + endpoint.connectTimeoutMs());
+        connection.open(locator.locate(this, lookupEnd), until);
+        open.add(connection);
+      }
       return connection.send(commands, until);
     } catch (Failure e) {
-      // A firewall may have dropped the idle connections too, and each would cost a timeout.
-      if (e.code.equals("CONNECTION") && !Time.isInterrupted()) {
-        closeIdle();
-      }
+      onFailure(e);
       throw e;
     } finally {
-      if (connection.isOpen()) {
+      if (connection.isOpen() && !connection.isRetired) {
         idle.push(connection);
       } else {
-        connection.close();
+        close(connection);
       }
       if (isClosed.getAsBoolean()) {
         closeIdle();
@@ -83,7 +139,21 @@ final class Node {
 
   void closeIdle() {
     for (Connection connection = idle.poll(); connection != null; connection = idle.poll()) {
-      connection.close();
+      close(connection);
+    }
+  }
+
+  private void close(Connection connection) {
+    open.remove(connection);
+    connection.close();
+  }
+
+  private void onFailure(Failure failure) {
+    boolean isDue = failure.code.equals("CONNECTION") || Time.now() >= retiredAt + RETIREMENT_MS;
+    if (failure.isOfNode() && isDue && !Time.isInterrupted()) {
+      retiredAt = Time.now();
+      open.forEach(connection -> connection.isRetired = true);
+      closeIdle();
     }
   }
 
@@ -98,7 +168,7 @@ final class Node {
   private void closeUnused() {
     for (Connection connection : idle) {
       if (connection.isUnusedFor(endpoint.idleTimeoutMs()) && idle.remove(connection)) {
-        connection.close();
+        close(connection);
       }
     }
     hasTimer.set(false);
@@ -109,11 +179,11 @@ final class Node {
 
   private Connection take() {
     for (Connection connection = idle.poll(); connection != null; connection = idle.poll()) {
-      if (connection.isQuiet()) {
+      if (!connection.isRetired && connection.isQuiet()) {
         return connection;
       }
-      connection.close();
+      close(connection);
     }
-    return new Connection(endpoint, addresses);
+    return new Connection(endpoint);
   }
 }

@@ -3,6 +3,8 @@ package io.sierradb;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
@@ -17,8 +19,8 @@ import java.util.function.Supplier;
  * an UnavailableException means that the write has had no effect.
  *
  * <p>Each try first takes a place: one of its node's limited connections. On a busy node it must
- * also pass the smaller share of its bucket, a shard of the store, so that a stopped bucket can't
- * take all places.
+ * also pass the smaller shares of its partition keys and of its bucket, a shard of the store, so
+ * that a locked stream or a stopped bucket can't take all places.
  *
  * <p>A Failure classes an error by its code. Those of an absent leader, a timeout or a broken
  * connection are temporary. A final one, such as a failed condition, is one that the earlier copy
@@ -40,7 +42,7 @@ final class Request {
   private final Session session;
   private final Router router;
   private final List<Words> commands;
-  private final List<Node> untrusted = new ArrayList<>();
+  private final Misses misses = new Misses();
   private String stream;
   private Supplier<List<String>> streams = () -> stream == null ? List.of() : List.of(stream);
   private boolean writes;
@@ -51,6 +53,8 @@ final class Request {
   private long until = Time.NEVER;
   private Node node;
   private final List<Places> taken = new ArrayList<>(2);
+  // The numbers of the partition keys whose shares this try has asked for.
+  private Set<Integer> keys = Set.of();
   private boolean hasLostReply;
 
   Request(Session session, List<Words> commands) {
@@ -122,14 +126,24 @@ final class Request {
         return tryOnce();
       } catch (Failure failure) {
         hasLostReply |= failure.mayBeDone(isRaw);
+        misses.add(node, failure);
         RefusedException refusal = throwUnlessTemporary(failure);
         router.onFailure(node);
+        // The only try of a call without a timeout may take any time, and so may its lookup.
+        boolean awaitsLookup = failure.isSlowLookup() && session.timeoutMs == 0;
+        if ((awaitsLookup || misses.leadTo(router.current, node)) && !isEnded()) {
+          continue;
+        }
         Time.sleep(ThreadLocalRandom.current().nextLong(pauseMs / 2, pauseMs), deadline);
-        if (Time.now() >= deadline || Time.isInterrupted() || isStopped.getAsBoolean()) {
+        if (Time.now() >= deadline || isEnded()) {
           throw giveUp(refusal);
         }
       }
     }
+  }
+
+  private boolean isEnded() {
+    return Time.isInterrupted() || isStopped.getAsBoolean();
   }
 
   private List<Object> tryOnce() throws Failure {
@@ -156,19 +170,27 @@ final class Request {
   private void takePlace() throws Failure {
     node = router.choose(stream, until);
     while (isPooled && takePlacesOf(node)) {
-      Node awaited = node;
-      node = router.choose(stream, until); // the calls before it may have found that node silent
-      if (node == awaited) {
+      Node chosen =
+          router.choose(stream, until); // the calls before it may have found that node silent
+      if (chosen == node) {
         return;
       }
       leave();
+      node = chosen;
     }
   }
 
   /** Returns true if it had to wait. */
   private boolean takePlacesOf(Node target) throws Failure {
-    boolean isShared = router.hasSeveralBuckets() && target.isBusy();
-    boolean hasWaited = isShared && take(target.shareOf(router.bucketOf(streams.get())));
+    boolean hasWaited = false;
+    if (router.hasSeveralBuckets() && target.isBusy()) {
+      // All requests take their keys' shares in one order, so no two wait for each other.
+      keys = Router.numbersOf(streams.get());
+      for (int number : keys) {
+        hasWaited |= number >= 0 && take(target.keyShareOf(number));
+      }
+      hasWaited |= take(target.shareOf(router.bucketOf(keys)));
+    }
     hasWaited |= take(target.places);
     if (!router.routes && target.places.taken() > BUSY_PLACES_MIN) {
       router.learnLayout(target, until);
@@ -193,6 +215,8 @@ final class Request {
   private void leave() {
     taken.forEach(Places::release);
     taken.clear();
+    keys.forEach(node::forgetKeyShare);
+    keys = Set.of();
   }
 
   /** Calls the hook, whose own exception must not hide that the request is stored. */
@@ -209,15 +233,13 @@ final class Request {
    * is retried only for a write in doubt, whose outcome another node may tell.
    */
   private RefusedException throwUnlessTemporary(Failure failure) {
-    RefusedException refusal = failure.asRefusal(node);
-    boolean isTemporary = failure.isTemporary();
+    Optional<RefusedException> rejection = misses.finalRejection(router.listed());
+    RefusedException refusal = rejection.orElseGet(() -> failure.asRefusal(node));
+    boolean isTemporary = rejection.isEmpty() && (failure.isTemporary() || failure.isUnreached());
     if (failure.isOfOlderServer() && !isRaw) {
       String text = "this needs SierraDB 0.5.0 on all nodes: " + refusal.text();
       refusal = new RefusedException("UPGRADE", text, node.address);
       isTemporary = isInDoubt();
-    } else if (failure.code.equals("TLS")) {
-      untrusted.add(node); // a single node's certificate may have expired
-      isTemporary = !untrusted.containsAll(router.listed);
     }
     if (isTemporary) {
       return refusal;

@@ -1,14 +1,19 @@
 package io.sierradb;
 
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.TreeSet;
+import java.util.WeakHashMap;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * Chooses the node that gets a request: the leader of its stream's bucket (shard) if that is known,
- * or else a listed node, one of the client's URLs. Any node answers correctly, so the leader only
- * saves a hop, and threads may race here.
+ * or else a listed node, which is any address of the client's URLs. Any node answers correctly, so
+ * the leader only saves a hop, and threads may race here.
  *
  * <p>ELEADER's table, which is fetched again after TABLE_MS, names each bucket's leader and each
  * node's boot id, a number that changes when the node restarts. A leader's announced address may
@@ -22,6 +27,9 @@ import java.util.concurrent.ConcurrentHashMap;
  */
 final class Router {
   private static final long TABLE_MS = 5000;
+  // A call that can do without a node's table waits at most this long for it.
+  private static final long ASK_MS = 1000;
+  private static final int KEY_NUMBERS = 1 << 16;
   private static final long AVOID_MS_MIN = 5000;
   private static final long AVOID_MS_MAX = 600_000;
 
@@ -43,12 +51,12 @@ final class Router {
 
   private record Avoidance(long until, long ms) {}
 
-  final List<Node> listed;
   volatile Node current;
   final boolean routes;
-  private final Map<String, Node> announced = new ConcurrentHashMap<>();
+  private final List<Host> hosts;
+  private final Map<String, Host> announced = new ConcurrentHashMap<>();
   private final Map<Long, Node> byBoot = new ConcurrentHashMap<>();
-  private final Map<Node, Avoidance> avoided = new ConcurrentHashMap<>();
+  private final Map<Node, Avoidance> avoided = new WeakHashMap<>();
   private volatile Table table = Table.of(Reply.NULL);
   // The newest table that a node has given. Only its numbers of partitions and buckets count.
   private volatile Table layout = table;
@@ -56,12 +64,17 @@ final class Router {
   private volatile boolean isClosed;
 
   Router(ClientBuilder options) {
-    listed =
+    hosts =
         options.urls.stream()
-            .map(url -> new Node(Endpoint.parse(url, options), this::isClosed))
+            .map(url -> new Host(Endpoint.parse(url, options), this::isClosed))
             .toList();
-    current = listed.get(0);
+    current = listed().get(0);
     routes = options.routes;
+  }
+
+  /** Returns the nodes of the client's URLs. A name has one until it has been looked up. */
+  List<Node> listed() {
+    return hosts.stream().flatMap(host -> host.nodes().stream()).toList();
   }
 
   Node choose(String stream, long until) {
@@ -70,7 +83,7 @@ final class Router {
     }
     if (Time.now() >= tableUntil) {
       tableUntil = Time.now() + TABLE_MS;
-      table = ask(current, until);
+      table = fetchTable(until);
     }
     Table known = table;
     if (known.boots.size() < 2) {
@@ -94,23 +107,32 @@ final class Router {
     return layout.leaders.size() > 1;
   }
 
-  /** Returns -1 unless all of these streams are in one bucket. */
-  int bucketOf(List<String> streams) {
-    Table known = layout;
-    int bucket = -1;
+  /**
+   * Returns a number for each partition key of these streams, in ascending order. Few keys have the
+   * same number. A name that begins with $ has the number -1.
+   */
+  static Set<Integer> numbersOf(List<String> streams) {
+    var numbers = new TreeSet<Integer>();
     String last = null;
     for (String stream : streams) {
-      if (stream.startsWith("$")) {
-        return -1;
-      }
       if (!stream.equals(last)) {
-        int own = Keys.partitionOf(stream, known.partitions) % known.leaders.size();
-        if (last != null && own != bucket) {
-          return -1;
-        }
-        bucket = own;
+        numbers.add(stream.startsWith("$") ? -1 : Keys.partitionOf(stream, KEY_NUMBERS));
         last = stream;
       }
+    }
+    return numbers;
+  }
+
+  /** Returns -1 unless the keys with these numbers are all in one bucket. */
+  int bucketOf(Set<Integer> numbers) {
+    Table known = layout;
+    int bucket = -1;
+    for (int number : numbers) {
+      int own = (int) (number % known.partitions) % known.leaders.size();
+      if (number < 0 || (bucket >= 0 && own != bucket)) {
+        return -1;
+      }
+      bucket = own;
     }
     return bucket;
   }
@@ -119,7 +141,7 @@ final class Router {
   void learnLayout(Node node, long until) {
     if (Time.now() >= tableUntil) {
       tableUntil = Time.now() + TABLE_MS;
-      ask(node, until);
+      ask(node, until, Time.NEVER);
     }
   }
 
@@ -132,7 +154,13 @@ final class Router {
       return;
     }
     if (node == current) {
-      current = listed.get((listed.indexOf(node) + 1) % listed.size());
+      List<Node> listed = listed();
+      int at = listed.indexOf(node);
+      // An address that its name has lost is followed by the first that the name has now.
+      current =
+          at < 0
+              ? listed.stream().filter(node::hasUrlOf).findFirst().orElseThrow()
+              : listed.get((at + 1) % listed.size());
     }
     byBoot.values().removeIf(node::equals);
     avoid(node);
@@ -144,8 +172,8 @@ final class Router {
 
   void close() {
     isClosed = true;
-    listed.forEach(Node::closeIdle);
-    announced.values().forEach(Node::closeIdle);
+    listed().forEach(Node::closeIdle);
+    announced.values().forEach(host -> host.nodes().forEach(Node::closeIdle));
   }
 
   /** Starts a time in which the search skips this node. Returns false if it is avoided already. */
@@ -159,36 +187,73 @@ final class Router {
     return true;
   }
 
-  private void search(Table known, Reply leader, long boot, long until) {
-    var candidates = new ArrayList<>(listed);
-    Endpoint place =
-        current.endpoint.at(leader.get("host").text(), (int) leader.get("port").number());
-    if (!place.host().isEmpty() && place.port() != 0) {
-      candidates.add(
-          announced.computeIfAbsent(place.toString(), address -> new Node(place, this::isClosed)));
+  private synchronized void stopAvoiding(Node node) {
+    avoided.remove(node);
+  }
+
+  /** Asks the current node, and after a failure the other addresses of its name. */
+  private Table fetchTable(long until) {
+    long limitMs = table.boots.isEmpty() ? Time.NEVER : ASK_MS;
+    var asked = new HashSet<Node>();
+    Node first = current;
+    for (Node node = first; node.hasUrlOf(first) && asked.add(node); node = current) {
+      Table told = ask(node, until, limitMs);
+      if (!told.boots.isEmpty()) {
+        return told;
+      }
     }
+    return Table.of(Reply.NULL);
+  }
+
+  private void search(Table known, Reply leader, long boot, long until) {
     byBoot.keySet().retainAll(known.boots);
-    for (Node node : candidates) {
-      if (byBoot.containsKey(boot) || Time.isInterrupted()) {
+    var asked = new HashSet<Node>();
+    while (!byBoot.containsKey(boot) && !Time.isInterrupted()) {
+      // The candidates are listed anew, because a lookup may have added addresses.
+      Optional<Node> next =
+          candidatesFor(leader).stream().filter(node -> !asked.contains(node)).findFirst();
+      if (next.isEmpty()) {
         return;
       }
+      Node node = next.get();
+      asked.add(node);
       // It is avoided while it is asked, so that other threads don't wait for it as well.
-      if (!byBoot.containsValue(node) && avoid(node) && known.has(ask(node, until).ownBoot)) {
-        avoided.remove(node);
+      if (!byBoot.containsValue(node)
+          && avoid(node)
+          && known.has(ask(node, until, ASK_MS).ownBoot)) {
+        stopAvoiding(node);
       }
     }
+  }
+
+  /**
+   * Returns the listed nodes, those with the leader's announced address first. If none has it, it
+   * comes last.
+   */
+  private List<Node> candidatesFor(Reply leader) {
+    Endpoint place =
+        current.endpoint.at(leader.get("host").text(), (int) leader.get("port").number());
+    var candidates = new ArrayList<>(listed());
+    List<Node> likely = candidates.stream().filter(node -> node.isAt(place)).toList();
+    candidates.addAll(0, likely);
+    if (likely.isEmpty() && !place.host().isEmpty() && place.port() != 0) {
+      candidates.addAll(
+          announced
+              .computeIfAbsent(place.toString(), address -> new Host(place, this::isClosed))
+              .nodes());
+    }
+    return candidates;
   }
 
   /**
    * Fetches a node's table, in at most half of the time left: a silent node must leave some for the
    * request itself.
    */
-  private Table ask(Node node, long until) {
+  private Table ask(Node node, long until, long limitMs) {
     try {
-      Table told =
-          Table.of(
-              new Reply(node.send(List.of(new Words("ELEADER")), (Time.now() + until) / 2).get(0)));
-      if ((listed.contains(node) ? told : table).has(told.ownBoot)) {
+      long end = Math.min((Time.now() + until) / 2, Time.now() + limitMs);
+      Table told = Table.of(new Reply(node.send(List.of(new Words("ELEADER")), end).get(0)));
+      if ((listed().contains(node) ? told : table).has(told.ownBoot)) {
         byBoot.put(told.ownBoot, node);
         layout = told;
       }

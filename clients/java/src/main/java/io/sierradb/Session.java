@@ -1,10 +1,14 @@
 package io.sierradb;
 
 import java.util.ArrayList;
+import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.BooleanSupplier;
+import java.util.stream.Stream;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
@@ -77,11 +81,17 @@ final class Session {
   }
 
   /**
-   * Pings the nodes of the client's URLs in turn. The first that replies gets the next requests.
+   * Pings the nodes of the client's URLs in turn. The first that replies gets the next requests. If
+   * none has, a slow lookup is awaited, at most for the client's timeout if it has one.
    */
   void ping() {
-    var refusals = new ArrayList<RefusedException>();
-    for (Node node : router.listed) {
+    long deadline = timeoutMs == 0 ? Time.NEVER : deadline();
+    var failures = new LinkedHashMap<Node, Failure>();
+    var misses = new Misses();
+    for (Optional<Node> next = nextToPing(failures, deadline);
+        next.isPresent();
+        next = nextToPing(failures, deadline)) {
+      Node node = next.get();
       try {
         node.send(List.of(new Words("PING")), Time.NEVER);
         router.current = node;
@@ -91,13 +101,24 @@ final class Session {
         if (!e.isTemporary()) {
           e.asRefusal(node).throwUnless("TLS");
         }
-        refusals.add(e.asRefusal(node));
+        failures.remove(node); // the slow lookups take turns
+        failures.put(node, e);
+        misses.add(node, e);
       }
     }
-    if (refusals.stream().allMatch(refusal -> refusal.code().equals("TLS"))) {
-      throw refusals.get(0);
-    }
-    var places = refusals.stream().map(each -> each.address() + " (" + each.text() + ")").toList();
-    throw new UnavailableException("Can't reach SierraDB at " + String.join(" or ", places), null);
+    var places = new ArrayList<String>();
+    failures.forEach((node, e) -> places.add(node.address + " (" + e.getMessage() + ")"));
+    Optional<RefusedException> rejection = misses.finalRejection(router.listed());
+    throw rejection.isPresent()
+        ? rejection.get()
+        : new UnavailableException("Can't reach SierraDB at " + String.join(" or ", places), null);
+  }
+
+  /** A name's further addresses are known only after its first try. */
+  private Optional<Node> nextToPing(Map<Node, Failure> failures, long deadline) {
+    Stream<Node> untried = router.listed().stream().filter(node -> !failures.containsKey(node));
+    Stream<Node> slow =
+        failures.keySet().stream().filter(node -> failures.get(node).isSlowLookup());
+    return (Time.now() < deadline ? Stream.concat(untried, slow) : untried).findFirst();
   }
 }

@@ -43,7 +43,7 @@ final class WorkerThread<E> extends Thread {
 
   WorkerThread(WorkerRun<E> worker) {
     super("sierradb-" + worker.settings.group().name);
-    setDaemon(true); // a handler that ignores its interrupt must not keep the JVM alive
+    setDaemon(false); // the threads that a handler starts inherit this
     this.worker = worker;
     settings = worker.settings;
     session = settings.session();
