@@ -11,6 +11,7 @@ import { type AddressInfo, connect, createServer, type LookupFunction, type Serv
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { type ConnectionOptions, createServer as createTlsServer } from "node:tls";
 import { Client, type ClientOptions, UnknownOutcomeError } from "../src/index.js";
 import { type TemporaryNode, temporaryNode } from "../src/testing.js";
@@ -143,12 +144,15 @@ describe("the connections", () => {
     const errors: unknown[] = [];
     const hooks = { onRequest: ({ error }: { error?: string }) => void (error && errors.push(error)) };
     using db = await withLanes(node.url, "stall", { timeoutMs: 0, socketTimeoutMs: 2000, hooks });
+    using fresh = new Client(node.url, { timeoutMs: 0, hooks });
+    await sleep(100); // timers fire in order, so the lane's has then seen the last reply
     errors.length = 0;
-    const call = db.append(placed("call{stall}"));
-    // The stall begins after the call has joined its lane, and before its command is written.
+    const calls = [db.append(placed("shared{stall}")), fresh.append(placed("connecting{stall}"))];
+    // The stall begins after the first call has joined its lane, and before its command is written.
     for (let turn = 0; turn < 100; turn++) await undefined;
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2500);
-    deepEqual([(await call).versions, errors], [[0], []]);
+    for (const { versions } of await Promise.all(calls)) deepEqual(versions, [0]);
+    deepEqual(errors, []);
   });
 
   /** Returns the URL of a relay that keeps a connection's replies back once a request has named the stream `slow…`. */
