@@ -3,7 +3,7 @@
 // An ordinary connection serves one try at a time, and then waits in an idle list. A lane is a pipelined connection
 // that many calls share. A node has at most one for each key, which stands for the reads or the commits of one bucket
 // (shard). A place is one of the `maxConnections` slots. Callers take their places themselves, from the semaphores
-// `places`, `shareOf` and `keyShareOf`, before they call `send`.
+// `places`, `common`, `shareOf` and `keyShareOf`, before they call `send`.
 //
 // After a failure of the node, its connections are retired. A firewall may have dropped them all, and each would time
 // out. And if the address is a load balancer's, only a new connection can reach another server.
@@ -14,10 +14,10 @@ import { Lane } from "./lane.js";
 import type { Command } from "./resp.js";
 import { now, Semaphore } from "./waiting.js";
 
-// Once this share of the places beside the lanes is taken, further requests count against their bucket's share.
-// Requests without a single bucket have such a share, too. So a stopped bucket and those that span it leave places
-// free.
-const BUSY_SHARE = 0.5;
+// This share of the places beside the lanes is common: any request may have one. Further requests count against their
+// bucket's share. Requests without a single bucket have such a share, too. So a stopped bucket and those that span it
+// leave places free.
+const COMMON_SHARE = 0.5;
 const BUCKET_SHARE = 0.2;
 // The requests of one partition key get only a part of their bucket's share, so a locked stream leaves places, too.
 const KEY_SHARE = 0.05;
@@ -36,6 +36,7 @@ export class Node {
   ip?: string;
   /** Limits the connections of the requests that don't block. Each lane keeps one of these places. */
   readonly places: Semaphore;
+  readonly #common = new Semaphore(0);
   readonly #shares = new Map<number | undefined, Semaphore>();
   readonly #keyShares = new Map<number, Semaphore>();
   readonly #lanes = new Map<number, Lane>();
@@ -57,24 +58,22 @@ export class Node {
     return this.#connections().some(({ isOpen }) => isOpen);
   }
 
-  get isBusy(): boolean {
-    return this.places.taken - this.#lanes.size >= BUSY_SHARE * (this.endpoint.maxConnections - this.#lanes.size);
+  get common(): Semaphore {
+    return this.#sized(this.#common, COMMON_SHARE);
   }
 
-  /** Returns the semaphore that a request of this bucket must pass while the node is busy. */
+  /** Returns the semaphore that a request of this bucket must pass if no common place is free. */
   shareOf(bucket: number | undefined): Semaphore {
     const share = this.#shares.get(bucket) ?? new Semaphore(0);
-    share.places = Math.ceil(BUCKET_SHARE * (this.endpoint.maxConnections - this.#lanes.size));
     this.#shares.set(bucket, share);
-    return share;
+    return this.#sized(share, BUCKET_SHARE);
   }
 
   /** Returns the same for a partition key's number. A caller that is done with it must call `forgetKeyShare`. */
   keyShareOf(number: number): Semaphore {
     const share = this.#keyShares.get(number) ?? new Semaphore(0);
-    share.places = Math.ceil(KEY_SHARE * (this.endpoint.maxConnections - this.#lanes.size));
     this.#keyShares.set(number, share);
-    return share;
+    return this.#sized(share, KEY_SHARE);
   }
 
   forgetKeyShare(number: number): void {
@@ -137,6 +136,11 @@ export class Node {
     for (const connection of this.#busy) connection.abandon();
     for (const key of this.#lanes.keys()) this.#endLane(key);
     this.closeIdle();
+  }
+
+  #sized(semaphore: Semaphore, share: number): Semaphore {
+    semaphore.places = Math.ceil(share * (this.endpoint.maxConnections - this.#lanes.size));
+    return semaphore;
   }
 
   #keep(connection: Connection): void {

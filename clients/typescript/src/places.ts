@@ -1,10 +1,10 @@
 // Gets one try of a request a place among its node's connections. No stream or bucket can take all places.
 //
 // A bucket is a shard of the store. A node has a semaphore of `maxConnections` places, and a seat is a permit that this
-// try holds. When the node is busy, a request must first get a seat in the smaller shares of its partition keys and of
-// its bucket, so a locked stream or a stopped bucket leaves places for the others. A single command within one bucket
-// may instead join a lane, a pipelined connection that many calls share, and then needs no seat. Nor does an unpooled
-// request, such as a blocking read.
+// try holds. Half of the places are common. A request that finds none of those must first get a seat in the smaller
+// shares of its partition keys and of its bucket, so a locked stream or a stopped bucket leaves places for the others.
+// A single command within one bucket may instead join a lane, a pipelined connection that many calls share, and then
+// needs no seat. Nor does an unpooled request, such as a blocking read.
 
 import type { Lane } from "./lane.js";
 import type { Node } from "./node.js";
@@ -30,6 +30,7 @@ export class Place {
   /** The time ran out while it waited. */
   isRefused = false;
   #laneKey?: number;
+  #hasWaited = false;
   #seats: Semaphore[] = [];
   /** The numbers of the partition keys whose shares it has asked for. */
   #keys: number[] = [];
@@ -57,27 +58,20 @@ export class Place {
    */
   async takeSeats(deadline: number, until: number): Promise<void> {
     const { router, node } = this;
-    const { stream, traffic, signal } = this.options;
-    const streams = traffic?.streams ?? (stream ? [stream] : []);
-    const isLimited = router.hasSeveralBuckets && node.isBusy;
-    // All requests take their keys' shares in one order, so no two wait for each other.
-    this.#keys = isLimited ? router.numbersOf(streams) : [];
-    const shares = this.#keys.map((number) => () => node.keyShareOf(number));
-    if (isLimited) shares.push(() => node.shareOf(router.bucketOf(streams)));
+    const { stream, signal } = this.options;
     const patience = until < Infinity ? () => deadline : quietFor(QUEUE_MS_MIN, () => 0);
     const end = () => Math.max(deadline, patience());
-    let hasWaited = false;
-    for (const find of [...shares, () => node.places]) {
-      const seats = find();
-      if (!seats.tryAcquire()) {
-        hasWaited = true;
-        this.isRefused = !(await seats.acquire(end, signal));
-        if (this.isRefused) return;
-      }
-      this.#seats.push(seats);
+    this.#hasWaited = false;
+    for (const share of this.#tryTake(node.common) ? [] : this.#shares()) {
+      if (this.#tryTake(share)) continue;
+      await this.#waitFor(share, end);
+      if (this.isRefused) return;
+      if (this.#tradeForCommon()) break;
     }
+    if (!this.#tryTake(node.places)) await this.#waitFor(node.places, end);
+    if (this.isRefused) return;
     if (node.places.taken > BUSY_PLACES_MIN) await router.learnLayout(node, until, signal);
-    if (!hasWaited) return;
+    if (!this.#hasWaited) return;
     const chosen = await router.choose(stream, until, signal); // the calls before it may have found that node silent
     if (chosen !== node) this.leave();
     this.node = chosen;
@@ -93,5 +87,35 @@ export class Place {
     for (const seats of this.#seats.splice(0)) seats.release();
     for (const number of this.#keys.splice(0)) this.node.forgetKeyShare(number);
     if (this.lane && this.router.isClosed) this.node.closeIdle();
+  }
+
+  /** Gives up its shares if a common place has come free. Otherwise a busy key's waiters would pass a few at a time. */
+  #tradeForCommon(): boolean {
+    if (!this.node.common.tryAcquire()) return false;
+    this.leave();
+    this.#seats.push(this.node.common);
+    return true;
+  }
+
+  /** All requests pass their shares in one order, so no two wait for each other. */
+  *#shares(): Generator<Semaphore> {
+    const { router, node } = this;
+    const { stream, traffic } = this.options;
+    const streams = traffic?.streams ?? (stream ? [stream] : []);
+    this.#keys = router.numbersOf(streams);
+    for (const number of this.#keys) yield node.keyShareOf(number);
+    if (router.hasSeveralBuckets) yield node.shareOf(router.bucketOf(streams));
+  }
+
+  #tryTake(seats: Semaphore): boolean {
+    const isFree = seats.tryAcquire();
+    if (isFree) this.#seats.push(seats);
+    return isFree;
+  }
+
+  async #waitFor(seats: Semaphore, end: () => number): Promise<void> {
+    this.#hasWaited = true;
+    this.isRefused = !(await seats.acquire(end, this.options.signal));
+    if (!this.isRefused) this.#seats.push(seats);
   }
 }

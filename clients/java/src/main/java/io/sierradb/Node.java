@@ -25,10 +25,10 @@ import java.util.function.BooleanSupplier;
  * reach another server.
  */
 final class Node {
-  // Once this share of the places is taken, further requests count against their bucket's share.
-  // Requests without a single bucket have such a share, too. So a stopped bucket and the requests
-  // that span it leave some places free.
-  private static final double BUSY_SHARE = 0.5;
+  // This share of the places is common: any request may have one. Further requests count against
+  // their bucket's share. Requests without a single bucket have such a share, too. So a stopped
+  // bucket and the requests that span it leave some places free.
+  private static final double COMMON_SHARE = 0.5;
   private static final double BUCKET_SHARE = 0.2;
   // The requests of one partition key get only a part of their bucket's share, so a locked stream
   // leaves places, too.
@@ -54,6 +54,9 @@ final class Node {
   /** Limits the connections of the requests that don't block. */
   final Places places;
 
+  /** A request that gets one of these needn't pass any share. */
+  final Places common;
+
   private final Set<Connection> open = ConcurrentHashMap.newKeySet();
   private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
   private final Map<Integer, Places> shares = new ConcurrentHashMap<>();
@@ -69,6 +72,7 @@ final class Node {
     this.locator = locator;
     address = endpoint.toString();
     places = new Places(endpoint.maxConnections());
+    common = newShare(COMMON_SHARE);
   }
 
   /** Tells whether both nodes are addresses of the same URL's host. */
@@ -87,14 +91,9 @@ final class Node {
     return !open.isEmpty();
   }
 
-  boolean isBusy() {
-    return places.taken() >= BUSY_SHARE * endpoint.maxConnections();
-  }
-
-  /** Returns the semaphore that a request of this bucket must pass while the node is busy. */
+  /** Returns the semaphore that a request of this bucket must pass if no common place is free. */
   Places shareOf(int bucket) {
-    long count = (long) Math.ceil(BUCKET_SHARE * endpoint.maxConnections());
-    return shares.computeIfAbsent(bucket, key -> new Places(count));
+    return shares.computeIfAbsent(bucket, key -> newShare(BUCKET_SHARE));
   }
 
   /**
@@ -102,8 +101,7 @@ final class Node {
    * #forgetKeyShare}. If that races with this method, the key has two shares for one try.
    */
   Places keyShareOf(int number) {
-    long count = (long) Math.ceil(KEY_SHARE * endpoint.maxConnections());
-    return keyShares.computeIfAbsent(number, key -> new Places(count));
+    return keyShares.computeIfAbsent(number, key -> newShare(KEY_SHARE));
   }
 
   void forgetKeyShare(int number) {
@@ -141,6 +139,10 @@ final class Node {
     for (Connection connection = idle.poll(); connection != null; connection = idle.poll()) {
       close(connection);
     }
+  }
+
+  private Places newShare(double share) {
+    return new Places((long) Math.ceil(share * endpoint.maxConnections()));
   }
 
   private void close(Connection connection) {

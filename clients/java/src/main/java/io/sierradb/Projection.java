@@ -117,7 +117,7 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
     Iterator<Batch<E>> batches = iterator();
     Loop loop = session.beginLoop(runs, follows);
     var applied = new CompletableFuture<Void>();
-    Thread thread = Loop.daemon("sierradb-" + key, () -> apply(batches, handler, loop, applied));
+    Thread thread = Loop.thread("sierradb-" + key, () -> apply(batches, handler, loop, applied));
     loop.threads.add(thread);
     loop.cutoff.thenRun(thread::interrupt);
     thread.start();

@@ -18,9 +18,9 @@ import java.util.function.Supplier;
  * earlier copy must also have got settles it. Any other end throws an UnknownOutcomeException, so
  * an UnavailableException means that the write has had no effect.
  *
- * <p>Each try first takes a place: one of its node's limited connections. On a busy node it must
- * also pass the smaller shares of its partition keys and of its bucket, a shard of the store, so
- * that a locked stream or a stopped bucket can't take all places.
+ * <p>Each try first takes a place: one of its node's limited connections. If no common place is
+ * free, it must also pass the smaller shares of its partition keys and of its bucket, a shard of
+ * the store, so that a locked stream or a stopped bucket can't take all places.
  *
  * <p>A Failure classes an error by its code. Those of an absent leader, a timeout or a broken
  * connection are temporary. A final one, such as a failed condition, is one that the earlier copy
@@ -70,7 +70,7 @@ final class Request {
     return this;
   }
 
-  /** Names all streams of a request that has several. They are asked for only on a busy node. */
+  /** Names all streams of a request that has several. They are asked for only for its shares. */
   Request involves(Supplier<List<String>> streams) {
     this.streams = streams;
     return this;
@@ -170,8 +170,8 @@ final class Request {
   private void takePlace() throws Failure {
     node = router.choose(stream, until);
     while (isPooled && takePlacesOf(node)) {
-      Node chosen =
-          router.choose(stream, until); // the calls before it may have found that node silent
+      // The calls before it may have found that node silent.
+      Node chosen = router.choose(stream, until);
       if (chosen == node) {
         return;
       }
@@ -182,20 +182,43 @@ final class Request {
 
   /** Returns true if it had to wait. */
   private boolean takePlacesOf(Node target) throws Failure {
-    boolean hasWaited = false;
-    if (router.hasSeveralBuckets() && target.isBusy()) {
-      // All requests take their keys' shares in one order, so no two wait for each other.
-      keys = Router.numbersOf(streams.get());
-      for (int number : keys) {
-        hasWaited |= number >= 0 && take(target.keyShareOf(number));
-      }
-      hasWaited |= take(target.shareOf(router.bucketOf(keys)));
-    }
+    boolean hasWaited = !tryCommon(target) && passSharesOf(target);
     hasWaited |= take(target.places);
     if (!router.routes && target.places.taken() > BUSY_PLACES_MIN) {
       router.learnLayout(target, until);
     }
     return hasWaited;
+  }
+
+  /**
+   * Returns true if it had to wait. All requests pass their shares in one order, so no two wait for
+   * each other. A common place that has come free replaces the shares, or a busy key's waiters
+   * would pass only a few at a time.
+   */
+  private boolean passSharesOf(Node target) throws Failure {
+    boolean hasWaited = false;
+    keys = Router.numbersOf(streams.get());
+    for (int number : keys) {
+      hasWaited |= number >= 0 && take(target.keyShareOf(number));
+      if (hasWaited && tryCommon(target)) {
+        return true;
+      }
+    }
+    if (router.hasSeveralBuckets() && take(target.shareOf(router.bucketOf(keys)))) {
+      tryCommon(target);
+      return true;
+    }
+    return hasWaited;
+  }
+
+  /** Takes a common place if one is free, and then needs its shares no longer. */
+  private boolean tryCommon(Node target) {
+    boolean isFree = target.common.tryAcquire();
+    if (isFree) {
+      leave();
+      taken.add(target.common);
+    }
+    return isFree;
   }
 
   /** Returns true if it had to wait. */
