@@ -6,11 +6,13 @@ used only if that event is still the same and the server accepts the token; othe
 event. The commit that stores a snapshot is guarded by the same token, so no snapshot is stored of content that is
 already erased.
 
+A snapshot is only a cache, so no failure of it reaches the application. One that can't be dumped, stored, read, loaded
+or folded on is logged and left out, and its requests get only a part of the command's time.
+
 A Decision does the reading, and turns each read into guards of the application's commit. `is_older` means that the
 server has no tokens, so snapshots are off. A read's `state` has the stream's `first` version, and `start`, which is
 "trimmed" if its oldest events were dropped."""
 
-import contextlib
 import copy
 import functools
 import hashlib
@@ -22,13 +24,15 @@ from types import CodeType
 from typing import Any
 
 from .committing import Commit
+from .deadlines import optional_deadline
 from .decision import Decision, Read
 from .effects import Operation, T
-from .errors import ConflictError, RefusedError, UnavailableError, UnknownOutcomeError, UnsupportedError
+from .errors import ConflictError, DecodingError, Error, UnavailableError, UnknownOutcomeError, UnsupportedError
 from .keys import bare_name, is_too_long, key_of
 from .model import Event, NewEvent, Query
 from .plain import from_plain, to_plain
 from .reading import Cursor, logger
+from .states import is_faithful
 
 LANGUAGE = "python:"
 
@@ -55,13 +59,26 @@ class Cache:
     evolve: Callable[..., Any]
 
     def identity(self) -> str | None:
-        """Returns a hash of the state's type and of the code of `evolve`. A schema that is a name needs none."""
+        """Returns a hash of the state's type and start, and of `evolve`'s code. A named schema needs none."""
         if isinstance(self.options.schema, str):
             return None
         evolve = inspect.unwrap(self.evolve.func if isinstance(self.evolve, functools.partial) else self.evolve)
         code = getattr(evolve, "__code__", None)
         parts = self.options.state_type, getattr(evolve, "__qualname__", type(evolve)), code and outline_of(code)
-        return LANGUAGE + hashlib.sha256(repr(parts).encode()).hexdigest()[:16]
+        return LANGUAGE + hashlib.sha256(repr((*parts, self.start())).encode()).hexdigest()[:16]
+
+    def start(self) -> Any:
+        """Returns the initial state as JSON holds it."""
+        return None if self.initial is None else json.loads(json.dumps(self.dumped(self.initial)))
+
+    def dumped(self, state: object) -> Any:
+        """Calls `dump`. The application's own gets a copy, because it may change its argument."""
+        return to_plain(state) if self.options.dump is to_plain else self.options.dump(copy.deepcopy(state))
+
+    def payload_of(self, state: object) -> str | None:
+        """Returns the state's JSON, or None if it would come back as another state."""
+        payload = json.dumps(self.dumped(state), separators=(",", ":"), allow_nan=False)
+        return payload if is_faithful(state, self.options.load(self.options.state_type, json.loads(payload))) else None
 
     def is_of_other_fold(self, stated: object, stored: object) -> bool:
         """Tells whether a different fold has stored a snapshot, which has the identity `stated` and the JSON `stored`.
@@ -72,7 +89,7 @@ class Cache:
             return False
         if isinstance(stated, str) and stated.startswith(LANGUAGE):
             return stated != own
-        start = None if self.initial is None else json.loads(json.dumps(self.options.dump(self.initial)))
+        start = self.start()
         if isinstance(start, dict):
             return not (isinstance(stored, dict) and start.keys() <= stored.keys())
         return start is not None and isinstance(stored, dict | list) and type(stored) is not type(start)
@@ -105,41 +122,45 @@ def fold(
     home = snapshots_of(source) if snapshots and isinstance(source, str) and not decision.is_older else None
     cache = Cache(snapshots, initial, evolve) if snapshots else None
     resumed = (yield from resume(decision, str(source), home, cache)) if home and cache else None
-    state, read = resumed or (copy.deepcopy(initial), (yield from decision.read_guarded(source, None)))
-    if read.state.get(b"start") == b"trimmed":
-        raise LookupError(f"{source} is trimmed, so its state can't be folded from its events")
-    folded: T = functools.reduce(evolve, read.events, state)
+    folded: T
+    if resumed:
+        folded, read = resumed
+    else:
+        read = yield from decision.read_guarded(source, None)
+        if read.state.get(b"start") == b"trimmed":
+            raise LookupError(f"{source} is trimmed, so its state can't be folded from its events")
+        folded = functools.reduce(evolve, read.events, copy.deepcopy(initial))
     if home and cache and read.events and len(read.events) >= cache.options.every:
         yield from store(decision, home, cache, folded, read)
     return folded
 
 
 def resume(decision: Decision, stream: str, home: str, cache: Cache) -> Operation[tuple[Any, Read] | None]:
-    """Returns the newest snapshot's state and the events after it, or None if it can't be checked or loaded."""
-    snapshots = cache.options
+    """Folds on from the newest snapshot. Returns the state and the events after that snapshot, or None on any failure.
+
+    If the fault is the stream's or that of `evolve`, the fold from the first event meets it again, and raises it."""
+    session, snapshots = decision.session, cache.options
     try:
-        newest = yield from Cursor(home, backwards=True, limit=1, deadline=decision.deadline).rest(decision.session)
+        cursor = Cursor(home, backwards=True, limit=1, deadline=optional_deadline(session, decision.deadline))
+        newest = yield from cursor.rest(session)
         made = newest[0].meta if newest else {}
         if made.get("schema_version") != snapshots.schema:
             return None
         read = yield from read_behind(decision, stream, made)
-    except (ConflictError, UnsupportedError):
-        return None
-    except RefusedError as error:
-        logger.warning("the snapshot of %s is ignored, because it can't be checked: %s", stream, error)
-        return None
-    try:
-        stored = json.loads(newest[0].payload)
-        if cache.is_of_other_fold(made.get("fold"), stored):
-            decision.session.warn_once(
-                "a snapshot is ignored, because another fold has stored it with the same schema number: give each "
-                'state a name as its schema, such as "balance 1"'
-            )
+        if not read or read.state.get(b"start") == b"trimmed":
             return None
-        return (snapshots.load(snapshots.state_type, stored), read) if read else None
+        stored = json.loads(newest[0].payload)
+        if not cache.is_of_other_fold(made.get("fold"), stored):
+            return functools.reduce(cache.evolve, read.events, snapshots.load(snapshots.state_type, stored)), read
+        session.warn_once(
+            "a snapshot is ignored, because another fold has stored it with the same schema number: give each state a "
+            'name as its schema, such as "balance 1"'
+        )
+    except (ConflictError, UnsupportedError):
+        pass
     except Exception as error:
-        logger.warning("the snapshot of %s is ignored, because it can't be loaded: %r", stream, error)
-        return None
+        logger.warning("the snapshot of %s is ignored, because it can't be used: %s", stream, cause_of(error))
+    return None
 
 
 def read_behind(decision: Decision, stream: str, made: dict[str, Any]) -> Operation[Read | None]:
@@ -158,32 +179,51 @@ def read_behind(decision: Decision, stream: str, made: dict[str, Any]) -> Operat
     if "position" in made and made["position"] != str(read.events[0].position):
         return None
     # A commit without events only checks the token, and raises a conflict if something was erased.
-    yield from Commit(tokens={stream: token.encode()}).send(decision.session, decision.deadline)
+    check = Commit(tokens={stream: token.encode()})
+    yield from check.send(decision.session, optional_deadline(decision.session, decision.deadline))
     return read._replace(events=read.events[1:])
 
 
 def store(decision: Decision, home: str, cache: Cache, state: object, read: Read) -> Operation[None]:
     """Stores a snapshot, unless some of its events are erased by now. It gets one try, so it holds up no command."""
-    snapshots = cache.options
-    last, payload = read.events[-1], json.dumps(snapshots.dump(state), separators=(",", ":"), allow_nan=False)
-    if snapshots.load(snapshots.state_type, json.loads(payload)) != state:
-        raise TypeError(f"the state of {last.stream} would come back from JSON as another one: check its state_type")
-    if read.token is None:
+    session, last = decision.session, read.events[-1]
+    if read.token is None or (payload := checked_payload(decision, cache, state)) is None:
         return
-    made = {
-        "schema_version": snapshots.schema,
-        "first": read.state[b"first"],
-        "version": last.version,
-        "event_id": last.id,
-        "position": str(last.position),
-        "token": read.token.decode(),
-    }
-    if identity := cache.identity():
-        made["fold"] = identity
-    snapshot = NewEvent(home, "Snapshot", payload, metadata=made)
-    commit = Commit([snapshot], tokens={last.stream: read.token}, retries=False)
     try:
-        with contextlib.suppress(ConflictError, UnavailableError, UnknownOutcomeError, UnsupportedError):
-            yield from commit.send(decision.session, decision.deadline)
-    except RefusedError as error:
-        logger.warning("the snapshot of %s isn't stored: %s", last.stream, error)
+        made = {
+            "schema_version": cache.options.schema,
+            "first": read.state[b"first"],
+            "version": last.version,
+            "event_id": last.id,
+            "position": str(last.position),
+            "token": read.token.decode(),
+        }
+        if identity := cache.identity():
+            made["fold"] = identity
+        snapshot = NewEvent(home, "Snapshot", payload, metadata=made)
+        commit = Commit([snapshot], tokens={last.stream: read.token}, retries=False)
+        yield from commit.send(session, optional_deadline(session, decision.deadline))
+    except (ConflictError, UnavailableError, UnknownOutcomeError, UnsupportedError):
+        pass
+    except Exception as error:
+        logger.warning("the snapshot of %s isn't stored: %s", last.stream, cause_of(error))
+
+
+def checked_payload(decision: Decision, cache: Cache, state: object) -> str | None:
+    """Returns the state's JSON. If no fold could go on from that, it warns once for each schema, and returns None."""
+    try:
+        if payload := cache.payload_of(state):
+            return payload
+        why = "would come back from JSON as another one"
+    except Exception as error:
+        why = f"can't be dumped and loaded ({cause_of(error)})"
+    decision.session.warn_once(
+        f"a snapshot of the schema {cache.options.schema!r} isn't stored, because its state {why}: check its "
+        "state_type, or pass dump and load"
+    )
+    return None
+
+
+def cause_of(error: Exception) -> str:
+    """Describes a failure for the log. Only the class of a foreign error is named, as its text may quote the state."""
+    return str(error) if isinstance(error, Error) and not isinstance(error, DecodingError) else type(error).__name__

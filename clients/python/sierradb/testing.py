@@ -119,7 +119,8 @@ def given(*events: NewEvent) -> Given:
 def temporary_node(program: str = "sierradb", **settings: object) -> Iterator[str]:
     """Runs an empty node with one bucket (shard), which allows erasure, and yields its URL.
 
-    `settings` are configuration keys: `deletion_within_ms=1000` sets `deletion.within_ms`."""
+    `settings` are configuration keys: `deletion_within_ms=1000` sets `deletion.within_ms`. Pass your real node's
+    `deletion_streams` to test with its limits on erasure: "", a real node's default, allows none."""
     if not shutil.which(program):
         raise FileNotFoundError(f"{program} isn't on the PATH: pass the path of the server's program")
     with socket.create_server(("127.0.0.1", 0)) as free:

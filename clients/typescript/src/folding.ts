@@ -6,20 +6,24 @@
 // the same and its token is accepted; otherwise the fold starts from the first event. The commit that stores a snapshot
 // has the same guard, so no snapshot is stored of content that is already erased.
 //
+// A snapshot is only a cache, so no failure of it reaches the application. One that can't be dumped, stored, read,
+// loaded or folded on is logged and left out, and its requests get only a part of the command's time.
+//
 // A fold computes a state from events. A position is an event's place in the global order. A read's `state.first` is
 // the stream's first version, which rises when its oldest events are dropped. A commit without events only checks its
 // guards.
 
 import { createHash } from "node:crypto";
-import { isDeepStrictEqual } from "node:util";
 import { isRecord } from "./checks.js";
 import { commit, guards } from "./committing.js";
-import { ConflictError, RefusedError } from "./errors.js";
+import { optionalLimits } from "./deadlines.js";
+import { ConflictError, DecodingError, SierraError } from "./errors.js";
 import type { EventType, Json, RecordedEvent } from "./events.js";
 import { snapshotStreamOf } from "./keys.js";
 import type { Loader } from "./loading.js";
 import { lastEvent } from "./reading.js";
-import { isOutage } from "./session.js";
+import { isOutage, type Limits } from "./session.js";
+import { isFaithful } from "./states.js";
 import type { Read } from "./view.js";
 
 const LANGUAGE = "typescript:";
@@ -68,48 +72,71 @@ export class SnapshotCache<S> {
     this.#home = snapshotStreamOf(stream);
   }
 
-  /** Returns the newest snapshot's state, and the events after it. One that can't be checked or loaded is ignored. */
-  async resume(readFrom: ReadFrom): Promise<[S, Read] | undefined> {
-    const { session, limits } = this.loader;
+  /**
+   * Folds on from the newest snapshot with `apply`. Returns the state and the events after that snapshot, or nothing on
+   * any failure. If the fault is the stream's or that of `evolve`, the fold from the first event meets it again.
+   */
+  async resume(readFrom: ReadFrom, apply: (start: S, read: Read) => S): Promise<[S, Read] | undefined> {
+    const { session } = this.loader;
     try {
-      const newest = this.#home ? await lastEvent(session, this.#home, limits) : undefined;
+      const newest = this.#home ? await lastEvent(session, this.#home, this.#limits()) : undefined;
       if (newest?.metadata.schema_version !== this.options.schema) return undefined;
       const read = await this.#readBehind(newest.metadata as Origin, readFrom);
-      return read && this.#start(newest, read);
+      if (!read) return undefined;
+      const { payload, metadata } = newest;
+      if (!this.#isOfOtherFold(metadata.fold, payload)) return [apply(this.#load(payload), read), read];
+      session.warnOnce(
+        "a snapshot is ignored, because another fold has stored it with the same schema number: give each state a " +
+          'name as its schema, such as "balance 1"',
+      );
     } catch (error) {
-      if (error instanceof RefusedError) this.#warn(`is ignored, because it can't be checked: ${error.message}`, error);
-      else if (!(error instanceof ConflictError)) throw error;
-      return undefined;
+      if (!(error instanceof ConflictError)) this.#warn("is ignored, because it can't be used", error);
     }
+    return undefined;
   }
 
-  /** Stores a snapshot if one is due, unless something that it was made of is erased by now. */
-  async offer(folded: S, { events, state, token }: Read): Promise<void> {
-    const { schema, every = 100, dump = (same) => same } = this.options;
+  /**
+   * Stores a snapshot if one is due, unless something that it was made of is erased by now. Resolves to false if the
+   * state can't be trusted any more, because the application's `dump` has gone wrong and may have changed it.
+   */
+  async offer(folded: S, { events, state, token }: Read): Promise<boolean> {
+    const { schema, every = 100, dump } = this.options;
     const last = events.at(-1);
-    if (!this.#home || !last || !token || events.length < every || folded === undefined) return;
-    const data = Buffer.from(this.loader.session.codec.serialize(dump(folded)));
-    if (!isSame(this.#load(data), folded)) {
-      throw new TypeError(`the state of ${this.stream} would come back from JSON as another one: pass dump and load`);
-    }
-    const metadata: Origin = {
-      schema_version: schema,
-      first: state.first,
-      version: last.version,
-      event_id: last.id,
-      position: `${last.position}`,
-      token,
-      fold: this.#identity(),
-    };
-    const snapshot = { stream: this.#home, type: "Snapshot", data, metadata };
-    const { session, limits } = this.loader;
-    const oneTry = { ...limits, stop: AbortSignal.abort() }; // a cache must hold up no command
+    if (!this.#home || !last || !token || events.length < every || folded === undefined) return true;
+    const data = this.#checkedPayload(folded);
+    if (!data) return !dump;
     try {
-      await commit(session, { events: [snapshot], guards: [guards.intact(this.stream, token)] }, oneTry);
+      const metadata: Origin = {
+        schema_version: schema,
+        first: state.first,
+        version: last.version,
+        event_id: last.id,
+        position: `${last.position}`,
+        token,
+        fold: this.#identity(),
+      };
+      const snapshot = { stream: this.#home, type: "Snapshot", data, metadata };
+      const oneTry = { ...this.#limits(), stop: AbortSignal.abort() }; // a cache must hold up no command
+      await commit(this.loader.session, { events: [snapshot], guards: [guards.intact(this.stream, token)] }, oneTry);
     } catch (error) {
-      if (error instanceof RefusedError) this.#warn(`isn't stored: ${error.message}`, error);
-      else if (!(error instanceof ConflictError || isOutage(error))) throw error;
+      if (!(error instanceof ConflictError || isOutage(error))) this.#warn("isn't stored", error);
     }
+    return true;
+  }
+
+  /** Returns the state's JSON. If no fold could go on from that, it warns once for each schema, and returns nothing. */
+  #checkedPayload(state: S): Buffer | undefined {
+    const { session } = this.loader;
+    const { schema, dump = (same) => same } = this.options;
+    let why = "would come back from JSON as another one";
+    try {
+      const payload = Buffer.from(session.codec.serialize(dump(state)));
+      if (isFaithful(state, this.#load(payload))) return payload;
+    } catch (error) {
+      why = `can't be dumped and loaded (${causeOf(error)})`;
+    }
+    session.warnOnce(`a snapshot of the schema '${schema}' isn't stored, because its state ${why}: pass dump and load`);
+    return undefined;
   }
 
   /**
@@ -124,21 +151,8 @@ export class SnapshotCache<S> {
     const [last] = read.events;
     if (!last || last.id !== origin.event_id || read.state.first !== origin.first) return undefined;
     if ("position" in origin && origin.position !== `${last.position}`) return undefined;
-    await commit(this.loader.session, { guards: [guards.intact(this.stream, token)] }, this.loader.limits);
+    await commit(this.loader.session, { guards: [guards.intact(this.stream, token)] }, this.#limits());
     return { ...read, events: read.events.slice(1) };
-  }
-
-  #start({ payload, metadata }: RecordedEvent, read: Read): [S, Read] | undefined {
-    try {
-      if (!this.#isOfOtherFold(metadata.fold, payload)) return [this.#load(payload), read];
-      this.loader.session.warnOnce(
-        "a snapshot is ignored, because another fold has stored it with the same schema number: give each state a " +
-          'name as its schema, such as "balance 1"',
-      );
-    } catch (error) {
-      this.#warn(`is ignored, because it can't be loaded: ${error}`, error);
-    }
-    return undefined;
   }
 
   /** Returns a hash of the fold's code if its schema is a number, which another fold may have too. */
@@ -166,8 +180,14 @@ export class SnapshotCache<S> {
     return isRecord(stored) || Array.isArray(stored) !== Array.isArray(start);
   }
 
+  #limits(): Limits {
+    return optionalLimits(this.loader.session, this.loader.limits);
+  }
+
+  /** Logs a failure, unless the caller has aborted the call. That is thrown. */
   #warn(text: string, error: unknown): void {
-    this.loader.session.logger.warn(`the snapshot of ${this.stream} ${text}`, error);
+    this.loader.limits.signal?.throwIfAborted();
+    this.loader.session.logger.warn(`the snapshot of ${this.stream} ${text}: ${causeOf(error)}`);
   }
 
   #load(payload: Buffer): S {
@@ -176,13 +196,8 @@ export class SnapshotCache<S> {
   }
 }
 
-/** Compares deeply. An undefined property counts as an absent one, and -0 as 0. */
-function isSame(a: unknown, b: unknown): boolean {
-  if (!isPlain(a) || !isPlain(b)) return a === b || isDeepStrictEqual(a, b);
-  return Array.isArray(a) === Array.isArray(b) && Object.keys({ ...a, ...b }).every((name) => isSame(a[name], b[name]));
-}
-
-/** Compares the constructor's name, because a test runner's sandbox has an Object of its own. */
-function isPlain(value: unknown): value is Record<string, unknown> {
-  return value?.constructor?.name === "Object" || Array.isArray(value);
+/** Describes a failure for the log. Only the class of a foreign error is named, as its text may quote the state. */
+function causeOf(error: unknown): string {
+  if (error instanceof SierraError && !(error instanceof DecodingError)) return error.message;
+  return error instanceof Error ? error.name : typeof error;
 }

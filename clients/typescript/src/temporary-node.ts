@@ -27,7 +27,10 @@ wait $node; touch "$2/ended"; wait; rm -r "$2"
 export interface NodeOptions extends CallOptions {
   /** The server's program. The default is `sierradb` in the PATH. */
   program?: string;
-  /** Configuration keys, such as `{ "deletion.within_ms": 1000 }`. */
+  /**
+   * Configuration keys, such as `{ "deletion.within_ms": 1000 }`. Pass your real node's `deletion.streams` to test with
+   * its limits on erasure: "", a real node's default, allows none.
+   */
   settings?: Record<string, string | number | boolean>;
 }
 

@@ -73,15 +73,20 @@ export class GuardedView implements View {
     }
     const cache =
       snapshots && "session" in this.loader ? new SnapshotCache(this.loader, `${source}`, fold, snapshots) : undefined;
-    const resumed = await cache?.resume((version) => this.#readFrom(source, version));
-    const [start, read] = resumed ?? [initialState(), await this.#read(source)];
-    if (String(read.state.start) === "trimmed") {
-      throw new MissingEventsError(`${source} is trimmed, so its state can't be folded from its events`);
-    }
-    this.codec.refuseUnknown(read.events);
-    const folded = read.events.reduce((state, event) => evolve(state, event), start);
-    await cache?.offer(folded, read);
-    return folded;
+    const apply = (start: S, read: Read) => {
+      if (String(read.state.start) === "trimmed") {
+        throw new MissingEventsError(`${source} is trimmed, so its state can't be folded from its events`);
+      }
+      this.codec.refuseUnknown(read.events);
+      return read.events.reduce((state, event) => evolve(state, event), start);
+    };
+    const foldAll = async (): Promise<[S, Read]> => {
+      const read = await this.#read(source);
+      return [apply(initialState(), read), read];
+    };
+    const resumed = await cache?.resume((version) => this.#readFrom(source, version), apply);
+    const [folded, read] = resumed ?? (await foldAll());
+    return !cache || (await cache.offer(folded, read)) ? folded : (await foldAll())[0];
   }
 
   #readFrom(stream: Source, version: number): Promise<Read> {

@@ -149,7 +149,6 @@ describe("a client", () => {
   it("names mistakes, and stores nothing", async () => {
     const event = paid("mistakes");
     await db.append(event);
-    const dates = { initialState: () => new Date(), evolve: () => new Date(), snapshots: { schema: 1, every: 1 } };
     const mistakes: [() => unknown, RegExp][] = [
       [() => db.decide(() => ({ ...event, tag: ["a"] })), /got 'tag'/],
       [() => db.append(event, { unless: { key: "mistakes", tag: ["a"] } as Query }), /got 'tag'/],
@@ -171,7 +170,6 @@ describe("a client", () => {
       [() => db.decide(() => event, { command: { id: "1" } as never }), /two strings/],
       [() => db.decide(() => [Promise.resolve(event)] as never), /await missing/],
       [() => db.decide(async (view) => void (await view.read("$all"))), /conditional on/],
-      [() => db.decide(async (view) => void (await view.fold("mistakes", dates))), /dump and load/],
       [() => db.erase("mistakes", [7] as never), /as { versions/],
       [() => db.erase("mistakes", { versions: undefined }), /versions is undefined/],
       [() => db.erase("mistakes", { versions: "10" as never }), /a version must be/],

@@ -70,8 +70,6 @@ def test_mistakes_are_named(db, connect, store, name):
         (lambda: db.decide(lambda view: NewEvent(name, "E"), "id", scope="a"), RefusedError, "no EVENT can record"),
         (lambda: list(db.project("$all", "start")), ValueError, "full_checkpoint"),
         (lambda: db.work(Group(name, "g"), lambda view, event: None, batch=0), ValueError, "a batch of 1"),
-        (lambda: db.decide(lambda view: view.fold(name, 0, lambda *_: Decimal(1), Snapshots(int, 1))), TypeError,
-         "check its state_type"),
         (lambda: connect(store.urls()), TypeError, r"Client\(\*urls\)"),
         (lambda: db.wait_until_gone(db.erase_tag(name)), TypeError, r"wait_until_gone\(\*erased\)"),
         (lambda: connect(ssl=True), ValueError, "no option `ssl`"),

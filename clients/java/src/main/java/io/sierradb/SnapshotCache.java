@@ -24,6 +24,10 @@ import java.util.function.LongFunction;
  * event. The commit that stores a snapshot has the same guard, so no snapshot is stored of content
  * that is already erased.
  *
+ * <p>A snapshot is only a cache, so no failure of it reaches the application. One that can't be
+ * dumped, stored, read, loaded or folded on is logged and left out, and its requests get only a
+ * part of the command's time.
+ *
  * <p>A fold computes a state from events. A position is an event's place in the global order. A
  * stream's first version rises when its oldest events are dropped, which also ends a snapshot's
  * use.
@@ -37,47 +41,76 @@ record SnapshotCache<S, E>(
     Snapshots<S> options) {
   private static final String LANGUAGE = "java:";
 
-  /** A state, and the events after it. */
-  record Start<S, E>(S state, Read<E> rest) {}
+  /** A state, and the events that were applied to a snapshot or to the initial state for it. */
+  record Folded<S, E>(S state, Read<E> applied) {}
 
   /**
-   * Returns the newest snapshot's state and the events after it, or nothing if that snapshot can't
-   * be checked or loaded. {@code readFrom} reads the stream from a version on.
+   * Folds on from the newest snapshot, or returns nothing on any failure. If the fault is the
+   * stream's or the fold's, the fold from the first event meets it again. {@code readFrom} reads
+   * the stream from a version on.
    */
-  Optional<Start<S, E>> resume(LongFunction<Read<E>> readFrom) {
+  Optional<Folded<S, E>> resume(LongFunction<Read<E>> readFrom) {
     try {
-      return Cursor.lastEvent(session, home, deadline)
+      return Cursor.lastEvent(session, home, Deadlines.optional(session, deadline))
           .flatMap(
               newest ->
                   readBehind(newest.metadata().asMap(), readFrom)
-                      .flatMap(rest -> start(newest, rest)));
-    } catch (RefusedException e) {
-      warn("is ignored, because it can't be checked", e);
+                      .filter(rest -> !rest.isTrimmed())
+                      .flatMap(rest -> foldOn(newest, rest)));
+    } catch (Exception | AssertionError | LinkageError | StackOverflowError e) {
+      warn("is ignored, because it can't be used", e);
       return Optional.empty();
     }
   }
 
-  /** Stores a snapshot if one is due, unless something that it was made of is erased by now. */
-  void offer(S state, Read<E> read) {
-    if (read.events().size() < options.every()) {
-      return;
+  /**
+   * Stores a snapshot if one is due, unless something that it was made of is erased by now. Returns
+   * false if the state can't be trusted any more, because its dump has gone wrong and may have
+   * changed it.
+   */
+  boolean offer(Folded<S, E> folded) {
+    if (folded.applied.events().size() < options.every()) {
+      return true;
     }
-    byte[] json = options.dumpChecked(stream, state);
-    Event<E> last = read.lastEvent().orElseThrow();
-    var origin = new HashMap<String, Object>();
-    origin.put("schema_version", options.schema());
-    origin.put("first", read.firstVersion());
-    origin.put("version", last.version());
-    origin.put("event_id", last.id());
-    origin.put("position", Long.toString(last.position()));
-    origin.put("token", read.token());
-    identity().ifPresent(own -> origin.put("fold", own));
-    var snapshot = NewEvent.of(home, new Payload("Snapshot", json));
+    Optional<byte[]> json = checkedPayload(folded.state);
+    json.ifPresent(payload -> store(payload, folded.applied));
+    return json.isPresent();
+  }
+
+  /** Returns the state's JSON. If no fold could go on from that, it warns once for each schema. */
+  private Optional<byte[]> checkedPayload(S state) {
+    String why = "would come back from JSON as another one";
     try {
+      Optional<byte[]> json = options.dumpChecked(state);
+      if (json.isPresent()) {
+        return json;
+      }
+    } catch (Exception | AssertionError | LinkageError | StackOverflowError e) {
+      why = "can't be dumped and loaded (" + causeOf(e) + ")";
+    }
+    session.warnOnce(
+        "a snapshot of the schema '%s' isn't stored, because its state %s: make it a record"
+                .formatted(options.schema(), why)
+            + " that declares the exact types of its parts");
+    return Optional.empty();
+  }
+
+  private void store(byte[] json, Read<E> read) {
+    try {
+      Event<E> last = read.lastEvent().orElseThrow();
+      var origin = new HashMap<String, Object>();
+      origin.put("schema_version", options.schema());
+      origin.put("first", read.firstVersion());
+      origin.put("version", last.version());
+      origin.put("event_id", last.id());
+      origin.put("position", Long.toString(last.position()));
+      origin.put("token", read.token());
+      identity().ifPresent(own -> origin.put("fold", own));
+      var snapshot = NewEvent.of(home, new Payload("Snapshot", json));
       commitIfIntact(read.token(), List.of(snapshot.withMetadata(Metadata.of(origin))));
     } catch (UnavailableException | UnknownOutcomeException e) {
       Session.LOG.debug("a snapshot of {} may not be stored", stream, e);
-    } catch (RefusedException e) {
+    } catch (RuntimeException e) {
       warn("isn't stored", e);
     }
   }
@@ -139,23 +172,26 @@ record SnapshotCache<S, E>(
     return !start.isJsonNull() && start.getClass() != stored.getClass();
   }
 
-  private Optional<Start<S, E>> start(Event<Payload> snapshot, Read<E> rest) {
-    try {
-      if (identity().filter(own -> isOfOtherFold(snapshot, own)).isPresent()) {
-        session.warnOnce(
-            "a snapshot is ignored, because another fold has stored it with the same schema number:"
-                + " give each state a name as its schema, such as \"balance 1\"");
-        return Optional.empty();
-      }
-      return Optional.of(new Start<>(options.load().apply(snapshot.payload().bytes()), rest));
-    } catch (RuntimeException e) {
-      warn("is ignored, because it can't be loaded", e);
+  private Optional<Folded<S, E>> foldOn(Event<Payload> snapshot, Read<E> rest) {
+    if (identity().filter(own -> isOfOtherFold(snapshot, own)).isPresent()) {
+      session.warnOnce(
+          "a snapshot is ignored, because another fold has stored it with the same schema number:"
+              + " give each state a name as its schema, such as \"balance 1\"");
       return Optional.empty();
     }
+    S start = options.load().apply(snapshot.payload().bytes());
+    return Optional.of(new Folded<>(fold.apply(start, rest.events()), rest));
   }
 
-  private void warn(String what, RuntimeException why) {
-    Session.LOG.warn("the snapshot of {} {}: {}", stream, what, why.getMessage(), why);
+  /** Logs a failure, unless the thread is interrupted. That ends the call. */
+  private void warn(String what, Throwable why) {
+    Time.throwIfInterrupted();
+    Session.LOG.warn("the snapshot of {} {}: {}", stream, what, causeOf(why));
+  }
+
+  /** Names only the class of a foreign exception, because its text may quote the state. */
+  private static String causeOf(Throwable why) {
+    return why instanceof SierraException ? why.getMessage() : why.getClass().getName();
   }
 
   /** Returns false if the server refuses the token. Without events, the commit only checks it. */
@@ -163,7 +199,7 @@ record SnapshotCache<S, E>(
     var commit = new Commit<>(Codec.RAW, events, List.of(Guard.intact(stream, token)), Map.of());
     commit.retries = events.isEmpty(); // a new snapshot must hold up no command
     try {
-      commit.send(session, deadline);
+      commit.send(session, Deadlines.optional(session, deadline));
       return true;
     } catch (ConflictException e) {
       return false;

@@ -1,6 +1,7 @@
 package io.sierradb;
 
 import java.util.Objects;
+import java.util.Optional;
 import java.util.function.Function;
 
 /**
@@ -26,12 +27,17 @@ public record Snapshots<S>(
     return new Snapshots<>(schema, events, dump, load);
   }
 
-  byte[] dumpChecked(String stream, S state) {
-    byte[] json = dump.apply(state);
-    if (!Objects.deepEquals(load.apply(json), state)) {
+  /** Returns the state's JSON, or nothing if it would come back as another state. */
+  Optional<byte[]> dumpChecked(S state) {
+    return Optional.of(dump.apply(state))
+        .filter(json -> States.isFaithful(state, load.apply(json)));
+  }
+
+  /** Shows a test a state that JSON would change. With a store, such a state gets no snapshot. */
+  void check(String stream, S state) {
+    if (!Objects.deepEquals(load.apply(dump.apply(state)), state)) {
       throw new IllegalArgumentException(
           "the state of " + stream + " would come back from JSON as another one: make it a record");
     }
-    return json;
   }
 }

@@ -1,11 +1,11 @@
 package io.sierradb;
 
 import io.sierradb.Loader.Read;
+import io.sierradb.SnapshotCache.Folded;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.BooleanSupplier;
@@ -81,7 +81,7 @@ public final class View<E> {
    * the stream is trimmed.
    */
   public <S> S fold(String stream, Fold<S, E> fold) {
-    return fold.apply(fold.initial().get(), whole(stream, load(Source.of(stream), Cursor.START)));
+    return foldAll(stream, fold).state();
   }
 
   /**
@@ -90,17 +90,17 @@ public final class View<E> {
    */
   public <S> S fold(String stream, Fold<S, E> fold, Snapshots<S> snapshots) {
     var source = Source.of(stream);
-    Optional<SnapshotCache<S, E>> cache = loader.cacheOf(stream, fold, snapshots);
-    var start =
-        cache
-            .flatMap(found -> found.resume(version -> load(source, version - 1)))
-            .orElseGet(
-                () -> new SnapshotCache.Start<>(fold.initial().get(), load(source, Cursor.START)));
-    S state = fold.apply(start.state(), whole(stream, start.rest()));
-    // A test has no cache, but shows a state that JSON would change.
-    cache.ifPresentOrElse(
-        found -> found.offer(state, start.rest()), () -> snapshots.dumpChecked(stream, state));
-    return state;
+    SnapshotCache<S, E> cache = loader.cacheOf(stream, fold, snapshots).orElse(null);
+    if (cache == null) {
+      S state = fold(stream, fold);
+      if (!(loader instanceof StoreLoader)) {
+        snapshots.check(stream, state);
+      }
+      return state;
+    }
+    Folded<S, E> folded =
+        cache.resume(version -> load(source, version - 1)).orElseGet(() -> foldAll(stream, fold));
+    return cache.offer(folded) ? folded.state() : fold(stream, fold);
   }
 
   /**
@@ -119,12 +119,13 @@ public final class View<E> {
     return guards;
   }
 
-  private List<Event<E>> whole(String stream, Read<E> read) {
+  private <S> Folded<S, E> foldAll(String stream, Fold<S, E> fold) {
+    Read<E> read = load(Source.of(stream), Cursor.START);
     if (read.isTrimmed()) {
       throw new MissingEventsException(
           stream + " is trimmed, so its state can't be folded from its events");
     }
-    return read.events();
+    return new Folded<>(fold.apply(fold.initial().get(), read.events()), read);
   }
 
   private Read<E> load(Source source, long after) {

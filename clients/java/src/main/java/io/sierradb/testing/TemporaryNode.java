@@ -51,7 +51,10 @@ public final class TemporaryNode implements AutoCloseable {
     this.url = url;
   }
 
-  /** Takes configuration keys, such as {@code deletion.within_ms}. */
+  /**
+   * Takes configuration keys, such as {@code deletion.within_ms}. Pass your real node's {@code
+   * deletion.streams} to test with its limits on erasure: "", a real node's default, allows none.
+   */
   public static TemporaryNode start(Map<String, ?> settings)
       throws IOException, InterruptedException {
     String address;

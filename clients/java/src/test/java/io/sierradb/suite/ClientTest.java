@@ -185,12 +185,14 @@ final class ClientTest {
     fails(
         "a record",
         () ->
-            db.decide(
-                view ->
-                    List.of(
-                        paid(
-                            "mistakes",
-                            view.fold("mistakes", withoutEquals, snapshots).intValue()))));
+            new Fixture<>(CODEC)
+                .given(event)
+                .when(
+                    view ->
+                        List.of(
+                            paid(
+                                "mistakes",
+                                view.fold("mistakes", withoutEquals, snapshots).intValue()))));
     fails("their EXEC", () -> db.execute(List.of("watch", "mistakes")));
     fails("shared connection", () -> db.execute(List.of("ECONSISTENCY", "NODE")));
     // Each event takes four arguments, and the server allows 2^20 in a command.
