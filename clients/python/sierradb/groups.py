@@ -1,16 +1,19 @@
 """Creates or configures a consumer group, and decodes the events that the group delivers.
 
-A worker calls `create` before its first fetch. A group's order and filter are fixed at its creation, so a difference
-there is only logged. The events arrive as rows of fields or, from an older server, as plain Redis entries.
+A worker calls `create` before its first fetch. It never changes a group's filter, because the group's other workers
+would acknowledge events that they don't know. So it refuses to start if that filter skips events that it asks for. The
+events arrive as rows of fields or, from an older server, as plain Redis entries.
 
 A group's key is one stream, or begins with `$` and spans many, as `$all` does. Such a group is stored in parts, one in
 each bucket (shard). A row has the columns version, position, type, payload, metadata, tags, id and timestamp, and then
 the stream's name, its partition key and the due time."""
 
+import shlex
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from . import older
+from .covering import covers
 from .effects import Operation
 from .errors import RefusedError
 from .model import Event, Group, to_bytes
@@ -94,12 +97,13 @@ def create(session: Session, group: Group, retries: Callable[[], bool]) -> Opera
         if error.code != "BUSYGROUP":
             raise
     else:
-        return Terms(group.lease.total_seconds(), group.order_by_stream)
+        if group.skips_history:
+            logger.warning("%s on %s is created, and skips all earlier events", group.name, group.key)
+    # A new group is checked too: CREATE also succeeds if it only completes one that some buckets have.
     found = as_map((yield from session.ask("XGROUP", "CONFIG", *place, retries=retries)))
+    check_filter(group, found[b"filter"])
     if (found[b"order"] == b"stream") != group.order_by_stream:
         logger.warning("%s on %s keeps its order: order_by_stream counts only for a new group", group.name, group.key)
-    if sorted(found[b"filter"]) != sorted(map(to_bytes, group.filter_words())):
-        logger.warning("%s on %s keeps its filter: another one needs a new group", group.name, group.key)
     wanted = zip(SETTINGS, (word for word in settings if isinstance(word, int)), strict=True)
     changes = [f"{name.decode()} from {found[name]} to {value}" for name, value in wanted if found[name] != value]
     if group.applies_settings:  # also without changes: the reply is of one bucket only
@@ -109,3 +113,16 @@ def create(session: Session, group: Group, retries: Callable[[], bool]) -> Opera
     # The server reports 0 for a group without a lease of its own. The worker then assumes the lease that it was given.
     lease_s = found[b"lease"] / 1000 if found[b"lease"] and not group.applies_settings else group.lease.total_seconds()
     return Terms(lease_s, found[b"order"] == b"stream")
+
+
+def check_filter(group: Group, stored: list[bytes]) -> None:
+    """Raises ValueError if the group's stored filter skips events that the worker asks for, and logs a wider one."""
+    words = group.filter_words()
+    if not covers(stored, group):
+        command = shlex.join(["XGROUP", "CONFIG", group.key, group.name, *map(str, words or ["NOFILTER"])])
+        raise ValueError(
+            f"the filter of {group.name} on {group.key} skips events that this worker asks for. Stop the group's older "
+            f"workers, and then change it: sierradb run {command}"
+        )
+    if sorted(stored) != sorted(map(to_bytes, words)):
+        logger.warning("%s on %s keeps its filter, so this worker may get further events", group.name, group.key)

@@ -2,9 +2,13 @@
 //
 // The server shares the group's events among its workers. A group on many streams keeps the order of each partition
 // key, which is common to the streams that are stored together. The inherited `types` and `tags` filter its events.
+//
+// A worker never changes a group's filter, because the group's other workers would acknowledge events that they don't
+// know. So it refuses to start if that filter skips events that it asks for.
 
-import { type Filter, queryWords } from "./query.js";
-import { asMap } from "./resp.js";
+import { covers } from "./covering.js";
+import { type Filter, type Query, queryWords } from "./query.js";
+import { asMap, type Word } from "./resp.js";
 import { hasCode, type Session } from "./session.js";
 
 /** A consumer group, which its workers create. Its filter, its order and its start count only at that time. */
@@ -36,30 +40,34 @@ export interface Terms {
 }
 
 /**
- * Creates the group. For an existing one, it logs a different order or filter. Unless `appliesSettings` is false, it
- * also applies the settings, and logs their changes.
+ * Creates the group. For an existing one, it checks the filter, and logs a different order. Unless `appliesSettings` is
+ * false, it also applies the settings, and logs their changes.
  */
 export async function setUp(session: Session, group: Group, stop: AbortSignal): Promise<Terms> {
   const { key, name, leaseMs = 30_000, backoffMs = 1000, maxDeliveries = 20, orderByStream = false } = group;
   const backoffMaxMs = Math.max(backoffMs, group.backoffMaxMs ?? 300_000);
   const settings = ["LEASE", leaseMs, "MAXDELIVERIES", maxDeliveries, "BACKOFF", backoffMs, backoffMaxMs];
   const start = [group.skipsHistory ? "$" : 0, "MKSTREAM", ...(orderByStream ? ["ORDER", "STREAM"] : [])];
+  if ((group as Query).or?.length) throw new TypeError("a group takes no `or`: name all its events in `types`");
+  const warn = (text: string) => session.logger.warn(`${name} on ${key} ${text}`);
   const filter = queryWords({ key, types: group.types, tags: group.tags, match: group.match });
   try {
     await session.ask(["XGROUP", "CREATE", key, name, ...start, ...settings, ...filter], { stop });
-    return { leaseMs, isByStream: orderByStream };
+    if (group.skipsHistory) warn("is created, and skips all earlier events");
   } catch (error) {
     if (!hasCode(error, "BUSYGROUP")) throw error;
   }
+  // A new group is checked too: CREATE also succeeds if it only completes one that some buckets (shards) have.
   const found = asMap<Record<string, unknown>>(await session.ask(["XGROUP", "CONFIG", key, name], { stop }));
-  const warn = (text: string) => session.logger.warn(`${name} on ${key} ${text}`);
-  const sorted = (words: unknown) => (words as unknown[]).map(String).sort().join();
+  const stored = (found.filter as Buffer[]).map(String);
+  if (!covers(stored, group)) throw tooNarrow(group, filter);
+  const sorted = (words: Word[]) => words.map(String).sort().join();
   const isByStream = `${found.order}` === "stream";
   if (isByStream !== orderByStream) warn("keeps its order: another one needs a new group");
-  if (sorted(found.filter) !== sorted(filter)) warn("keeps its filter: another one needs a new group");
+  if (sorted(stored) !== sorted(filter)) warn("keeps its filter, so this worker may get further events");
   // The server reports 0 for a group without a lease of its own. The worker then assumes the one that it was given.
   if (group.appliesSettings === false) return { leaseMs: Number(found.lease) || leaseMs, isByStream };
-  // The settings are sent even if nothing differs, because `found` describes only one bucket (shard) of the group.
+  // The settings are sent even if nothing differs, because `found` describes only one bucket of the group.
   await session.ask(["XGROUP", "CONFIG", key, name, ...settings], { stop });
   const wanted = {
     lease: leaseMs,
@@ -71,4 +79,14 @@ export async function setUp(session: Session, group: Group, stop: AbortSignal): 
     if (found[setting] !== value) warn(`changes ${setting} from ${found[setting]} to ${value}`);
   }
   return { leaseMs, isByStream };
+}
+
+/** Returns the refusal of a worker, with the command that gives the group this filter, quoted for a shell. */
+function tooNarrow({ key, name }: Group, filter: Word[]): TypeError {
+  const words = ["XGROUP", "CONFIG", key, name, ...(filter.length ? filter : ["NOFILTER"])].map(String);
+  const quoted = words.map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'"'"'`)}'`));
+  return new TypeError(
+    `the filter of ${name} on ${key} skips events that this worker asks for. Stop the group's older workers, and ` +
+      `then change it: sierradb run ${quoted.join(" ")}`,
+  );
 }

@@ -1,9 +1,11 @@
 package io.sierradb;
 
 import java.time.Duration;
+import java.util.List;
 import java.util.Objects;
 import java.util.Set;
 import java.util.function.Function;
+import java.util.stream.Collectors;
 
 /**
  * A consumer group, which its workers create. Its filter, its order and its start count only at
@@ -11,6 +13,9 @@ import java.util.function.Function;
  *
  * <p>The server shares the group's events among its workers. A group on many streams keeps the
  * order of each partition key, which is common to the streams that are stored together.
+ *
+ * <p>A worker never changes a group's filter, because the group's other workers would acknowledge
+ * events that they don't know. So it refuses to start if that filter skips events that it asks for.
  */
 public final class Group {
   final String key;
@@ -87,8 +92,8 @@ public final class Group {
   record Terms(long leaseMs, boolean isByStream) {}
 
   /**
-   * Creates the group. For an existing one, it logs a different order or filter. Only with {@code
-   * appliesSettings} does it also apply the settings, and log their changes.
+   * Creates the group. For an existing one, it checks the filter, and logs a different order. Only
+   * with {@code appliesSettings} does it also apply the settings, and log their changes.
    */
   Terms setUp(Function<Words, Reply> ask) {
     var settings =
@@ -97,18 +102,19 @@ public final class Group {
     try {
       var create = new Words("XGROUP", "CREATE", key, name, skipsHistory ? "$" : 0, "MKSTREAM");
       ask.apply(create.addIf(ordersByStream, "ORDER", "STREAM").add(settings, filter));
-      return new Terms(leaseMs, ordersByStream);
+      if (skipsHistory) {
+        Session.LOG.warn("{} is created, and skips all earlier events", this);
+      }
     } catch (RefusedException e) {
       e.throwUnless("BUSYGROUP");
     }
+    // A new group is checked too: CREATE also succeeds if it only completes one that some buckets
+    // (shards) have.
     Reply found = ask.apply(new Words("XGROUP", "CONFIG", key, name));
+    checkFilter(found.get("filter").list(Reply::text));
     boolean isByStream = found.get("order").text().equals("stream");
     if (isByStream != ordersByStream) {
       Session.LOG.warn("{} keeps its order: another one needs a new group", this);
-    }
-    if (!Set.copyOf(found.get("filter").list(Reply::text))
-        .equals(Set.copyOf(filter.texts().toList()))) {
-      Session.LOG.warn("{} keeps its filter: another one needs a new group", this);
     }
     if (!appliesSettings) {
       // The server reports 0 for a group without a lease of its own. The worker then assumes this
@@ -117,13 +123,35 @@ public final class Group {
       return new Terms(ownMs > 0 ? ownMs : leaseMs, isByStream);
     }
     // The settings are sent even if nothing differs, because that reply describes only one bucket
-    // (shard) of the group.
+    // of the group.
     ask.apply(new Words("XGROUP", "CONFIG", key, name, settings));
     logChange(found, "lease", leaseMs);
     logChange(found, "max-deliveries", maxDeliveries);
     logChange(found, "backoff-first", backoffMs);
     logChange(found, "backoff-max", backoffMaxMs);
     return new Terms(leaseMs, isByStream);
+  }
+
+  /** Throws if the stored filter skips events that the worker asks for, and logs a wider one. */
+  private void checkFilter(List<String> stored) {
+    List<String> wanted = filter.texts().toList();
+    if (!Covering.of(stored).covers(Covering.of(wanted))) {
+      var command =
+          new Words("XGROUP", "CONFIG", key, name, wanted.isEmpty() ? "NOFILTER" : filter);
+      throw new IllegalArgumentException(
+          "the filter of "
+              + this
+              + " skips events that this worker asks for. Stop the group's older workers, and then"
+              + " change it: sierradb run "
+              + command.texts().map(Group::forShell).collect(Collectors.joining(" ")));
+    }
+    if (!Set.copyOf(stored).equals(Set.copyOf(wanted))) {
+      Session.LOG.warn("{} keeps its filter, so this worker may get further events", this);
+    }
+  }
+
+  private static String forShell(String word) {
+    return word.matches("[\\w@%+=:,./-]+") ? word : "'" + word.replace("'", "'\"'\"'") + "'";
   }
 
   private void logChange(Reply found, String setting, long value) {
