@@ -26,6 +26,7 @@ from .errors import ConflictError, Error, RefusedError, UnavailableError, Unknow
 from .hooks import with_metadata
 from .keys import beside, is_too_long
 from .model import NewEvent, Outcome
+from .recalling import repeat_at
 from .session import PAUSE_S_MAX, Session, pause
 
 # A longer id is hashed, so that the marker's name stays within the limit for a stream's name.
@@ -77,13 +78,13 @@ def try_until_done(
                 raise result
             decision.retry(result)
             pause_s = min(2 * pause_s, PAUSE_S_MAX / 10)
-        return result
     except Error as error:
         if command.is_in_doubt and not isinstance(error, UnknownOutcomeError):
             raise UnknownOutcomeError("A delayed copy of an earlier try may have taken effect") from error
         raise
     finally:
         contention.end()
+    return (yield from command.with_position(result)) if result.is_repeat else result
 
 
 class Submission:
@@ -95,6 +96,7 @@ class Submission:
     def __init__(self, decision: Decision, command_id: str | None, scope: str | None) -> None:
         self._decision, self._session = decision, decision.session
         self._id, self._scope = command_id, scope
+        self._marker: str | None = None  # that of the last try
         self._doubtful: Commit | None = None  # a try without an id, of which a copy is unanswered
         self.is_in_doubt = False  # a try has met a conflict, but a copy of it may still be stored
         self.was_unconfirmed = False  # the last try would have stored nothing
@@ -110,7 +112,7 @@ class Submission:
             events, refusal = [], error
         self.was_unconfirmed = not events
         commit = decision.commit_of(with_metadata(events, self._session.hooks.metadata()))
-        marker = marker_of(self._id, self._scope or decision.first) if self._id else None
+        marker = self._marker = marker_of(self._id, self._scope or decision.first) if self._id else None
         try:
             if self._scope and self._id and marker:
                 commit.command = self._scope, self._id
@@ -127,6 +129,13 @@ class Submission:
         if refusal is not None and not outcome.is_repeat:
             raise refusal
         return outcome if outcome.is_repeat else Outcome(events, outcome.versions)
+
+    def with_position(self, repeat: Outcome) -> Operation[Outcome]:
+        """Gives a repeat the position of its first reply. On the older path, that reply has none."""
+        stream = self._scope if repeat.position else self._marker
+        if self._decision.is_older or not stream:
+            return repeat
+        return (yield from repeat_at(self._session, repeat.position, stream, self._decision.deadline))
 
     def _send_scoped(self, commit: Commit, marker: str) -> Operation[Outcome]:
         """Commits a command that has a scope, and also requires that its marker is empty.

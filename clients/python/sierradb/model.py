@@ -258,6 +258,7 @@ class Versions(list[int]):
     """The versions of appended events. A read model has them once its checkpoint reaches `position` (0 if unknown)."""
 
     position = 0
+    recorded_at: int | None = None  # of a repeated command: the position of the event that has recorded it
 
 
 class OutcomeTuple(NamedTuple):
@@ -275,7 +276,7 @@ class Outcome(OutcomeTuple):
 
     @property
     def position(self) -> int:
-        """The position of the commit, or 0. For a repeat with a scope, it is where the command was first recorded."""
+        """The position of the commit's last event, or 0. A repeat has it too, or a later one if it can't be found."""
         return self.versions.position if isinstance(self.versions, Versions) else 0
 
 

@@ -20,6 +20,7 @@ import { asEvents, type EventType, type NewEvent } from "./events.js";
 import { withJson } from "./json.js";
 import { Loader } from "./loading.js";
 import type { CallOptions } from "./options.js";
+import { type Located, locateRepeat } from "./recalling.js";
 import type { Limits, Session } from "./session.js";
 import { type Decided, GuardedView, type View } from "./view.js";
 import { now, sleepUntil, unlessAborted } from "./waiting.js";
@@ -34,9 +35,10 @@ export interface DecideOptions extends CallOptions {
 }
 
 /**
- * The result of `decide`. A repeat has neither events nor versions, and the position at which its command was recorded.
+ * The result of `decide`. A repeat has neither events nor versions, but the position of its first reply, or a later
+ * one if that can't be found.
  */
-export interface Outcome<E extends EventType = EventType> extends Appended {
+export interface Outcome<E extends EventType = EventType> extends Appended, Located {
   events: NewEvent<E>[];
   isRepeat: boolean;
 }
@@ -71,7 +73,10 @@ export async function decide(
         // The function may have refused only because it has seen the events of its own delayed copy.
         const late = !writes && !command && doubtful && (await send(session, doubtful, limits));
         if (late && !(late instanceof ConflictError)) return withJson(late);
-        if (refusal && !result.isRepeat) throw refusal.error;
+        if (result.isRepeat && command) {
+          return withJson({ ...result, ...(await locateRepeat(session, result.position, command.scope, limits)) });
+        }
+        if (refusal) throw refusal.error;
         return withJson(result);
       }
       if (!result.isFinal) doubtful = request;

@@ -47,7 +47,8 @@ final class Decision<E> {
       while (true) {
         Optional<Outcome<E>> outcome = tryOnce(decider);
         if (outcome.isPresent()) {
-          return outcome.get();
+          Outcome<E> done = outcome.get();
+          return done.isRepeat() ? Recall.locate(session, done, command.scope(), deadline) : done;
         }
       }
     } catch (SierraException | CancellationException e) {
