@@ -39,10 +39,10 @@ def shop_lines():
     has more. `older` and `writer` may not run ECOMMIT, and `plain` has no permission for snapshots."""
     page = Path(ROOT, "docs", "reference", "libraries.md").read_text(encoding="utf-8")
     guide = page.partition("\n## Permissions\n")[2]
-    added = " ".join(pattern for pattern in re.findall(r"`(\S*~\S+)`", guide)
-                     if not re.search("partition|command", pattern))
     # The first pattern has the tests' random stream names, which contain "t" and 12 hexadecimal digits.
     own = "~*t" + "[0-9a-f]" * 12 + "* ~*{school} ~? ~s-* ~account-* ~person-* ~order-* ~routed-* ~$ce-* ~$et-* ~$tag-*"
+    snapshots = [f"~folded-{pattern[1:]}" for pattern in own.split() if "$" not in pattern]
+    added = " ".join(snapshots + re.findall(r"`(%R~\$(?:all|deletions\S*))`", guide))
     commands = re.search(r"the commands `(.*?)`", guide)[1]
     return (f"user shop on >password {own} {added} {commands}\n"
             f"user wide on >password ~* {commands}\nuser older on >password ~* {commands} -ecommit -eerase\n"

@@ -129,7 +129,7 @@ class AsyncClient:
 
     async def events_of(self, outcome: Outcome, scope: str) -> list[Event]:
         """Reads the events that a command has stored. Raises LookupError if some are no longer stored."""
-        return await self.run(recalling.events_of(self._session, outcome.position, scope))
+        return await self.run(recalling.events_of(self._session, outcome, scope))
 
     async def follow(self, stream: str, after: int | None = None, *, stop: Stop | None = None) -> AsyncIterator[Event]:
         """Yields a stream's events after a version, and then each new one, until the client is closed."""

@@ -133,7 +133,7 @@ class Client:
 
         Unless all are in the stream `scope`, it searches `$all`. Raises LookupError if some are no longer stored.
         """
-        return self.run(recalling.events_of(self._session, outcome.position, scope))
+        return self.run(recalling.events_of(self._session, outcome, scope))
 
     def follow(self, stream: str, after: int | None = None, *, stop: Stop | None = None) -> Iterator[Event]:
         """Yields a stream's events after a version, and then each new one, until the client is closed."""

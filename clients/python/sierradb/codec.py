@@ -194,6 +194,8 @@ class Codec(Generic[E]):
         return metadata if stated == version else metadata | {"schema_version": version}
 
     def _schema_for(self, event: Event) -> Schema | None:
+        if isinstance(event, NewEvent):
+            raise TypeError("expected a stored event, not a NewEvent: in a test, convert it with Event.of(event)")
         return None if is_snapshot(event) else self._schemas.get(event.type)
 
     def _is_unknown(self, event: Event) -> bool:

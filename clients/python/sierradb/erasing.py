@@ -54,7 +54,12 @@ def erase_snapshots(session: Session, stream: str, *, warns: bool = True) -> Ope
         if error.code != "NOPERM":
             raise
         if warns:
-            logger.warning("any snapshots of %s keep the erased content: the user needs ~folded-* (%s)", stream, error)
+            logger.warning(
+                "any snapshots of %s keep the erased content: beside each pattern ~NAME of its streams, the user needs "
+                "~folded-NAME (%s)",
+                stream,
+                error,
+            )
         return 0
     return (yield from erase_page(session, home, None)).receipt if end else 0
 

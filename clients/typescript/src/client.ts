@@ -65,7 +65,7 @@ export class Client<E extends EventType = EventType> {
    * `scope`, it searches `$all`. Throws a MissingEventsError if some are no longer stored.
    */
   eventsOf(outcome: Appended, scope: string, options: CallOptions = {}): Promise<RecordedEvent<E>[]> {
-    return eventsOf(this.#session, outcome.position, scope, options.signal) as Promise<RecordedEvent<E>[]>;
+    return eventsOf(this.#session, outcome, scope, options.signal) as Promise<RecordedEvent<E>[]>;
   }
 
   /** Yields a stream's events, and then each new one, until the iteration or the client is ended. */

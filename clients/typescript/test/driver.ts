@@ -13,6 +13,7 @@ import type { InMemorySpanExporter } from "@opentelemetry/sdk-trace-node";
 import * as sierradb from "../src/index.js";
 import { tracingHooks } from "../src/opentelemetry.js";
 import { runModel } from "./driver-models.js";
+import { faulty } from "./faulty.js";
 import { codecOf, Payments } from "./payments.js";
 
 // biome-ignore lint/suspicious/noExplicitAny: the suite's lines are untyped JSON
@@ -32,6 +33,8 @@ const ERRORS = [
 const clients = new Map<number, sierradb.Client>();
 const services = new Map<number, Payments>();
 const exporters = new Map<number, InMemorySpanExporter>();
+// The outcomes of repeated commands, by client and position, for `events_of`.
+const repeats = new Map<string, sierradb.Outcome>();
 const calls = new Map<unknown, Call>();
 let numbers = 0;
 
@@ -131,7 +134,7 @@ async function fold(view: sierradb.View, [source, every, schema, isReversed]: Js
     return [...state, `${event.payload}`];
   };
   const reversed = (state: string[], event: sierradb.RecordedEvent) => [...evolve([], event), ...state];
-  const snapshots = { every, schema };
+  const snapshots = { every, schema, ...(schema === "faulty" && faulty) };
   return [
     await view.fold(source, { initialState: () => [], evolve: isReversed ? reversed : evolve, snapshots }),
     count,
@@ -258,8 +261,10 @@ async function run(call: Call, request: Json): Promise<unknown> {
       return void process.once("SIGTERM", () =>
         db.shutdown({ timeoutMs: options.timeoutMs }).then(() => process.stdin.unref()),
       );
-    case "events_of":
-      return (await db.eventsOf({ versions: [], position: BigInt(args[0]) }, args[1])).map((event) => eventOf(event));
+    case "events_of": {
+      const outcome = repeats.get(`${request.client} ${args[0]}`) ?? { versions: [], position: BigInt(args[0]) };
+      return (await db.eventsOf(outcome, args[1])).map((event) => eventOf(event));
+    }
     case "follow":
       return call.iterate(db.follow(args[0], { after: args[1] ?? undefined, signal: options.signal }), eventOf);
     case "read":
@@ -270,6 +275,7 @@ async function run(call: Call, request: Json): Promise<unknown> {
     case "decide": {
       const id = args[1] ?? options.commandId;
       const outcome = await db.decide((view) => call.callBack(view), { command: id && { id, scope: options.scope } });
+      if (outcome.isRepeat) repeats.set(`${request.client} ${outcome.position}`, outcome);
       const events = outcome.events.map(({ stream, type, data }) => ({ $: "NewEvent", stream, type, payload: data }));
       return { $: "Outcome", events, versions: versionsOf(outcome), is_repeat: outcome.isRepeat };
     }

@@ -15,6 +15,7 @@ import sys
 import threading
 
 import driver_models
+import faulty
 from driven import Driven
 from driver_models import Strange
 from driver_values import decode, encode, encode_error
@@ -25,6 +26,7 @@ from sierradb.loops import SIGNAL_S
 
 inboxes, clients, stops, numbers = {}, {}, collections.defaultdict(threading.Event), itertools.count()
 writing, services, exporters, shutdowns, models = threading.Lock(), {}, {}, [], {}
+repeats = {}  # the outcomes of repeated commands, by client and position, for `events_of`
 
 
 def say(id, **line):
@@ -37,7 +39,8 @@ def fold(view, source, every, schema, is_reversed):
     folded = []
     evolve = (lambda state, event: folded.append(1) or [event.text, *state]) if is_reversed else \
         (lambda state, event: folded.append(1) or [*state, event.text])
-    return view.fold(source, [], evolve, Snapshots(list[str], every, schema)), len(folded)
+    own = (faulty.dump, faulty.load) if schema == "faulty" else ()
+    return view.fold(source, [], evolve, Snapshots(list[str], every, schema, *own)), len(folded)
 
 
 def answer(view, line):
@@ -114,10 +117,14 @@ def result_of(client, do, args, options):
         case "shut_down_on_sigterm":
             shutdowns.append(lambda: db.shutdown(**options))
             return None
+        case "decide":
+            outcome = db.decide(*args, **options)
+            repeats.update({(client, outcome.position): outcome} if outcome.is_repeat else {})
+            return outcome
         case "events_of":
             versions = Versions()
             versions.position = args[0]
-            return db.events_of(Outcome([], versions), args[1])
+            return db.events_of(repeats.get((client, args[0]), Outcome([], versions)), args[1])
     return getattr(db, do)(*args, **options)
 
 

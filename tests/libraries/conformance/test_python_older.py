@@ -224,4 +224,4 @@ def test_an_erasure_that_may_leave_snapshots_warns(db, connect, store, name, cap
     db.append(*[NewEvent(name, "E", tags=[name])] * 2)
     assert db.erase(name, [0]).count == 1 and not caplog.messages
     assert connect(*store.urls("plain")).erase_tag(name) == [name]
-    assert [name in message and "~folded-*" in message for message in caplog.messages] == [True]
+    assert [name in message and "~folded-NAME" in message for message in caplog.messages] == [True]

@@ -94,7 +94,7 @@ public final class Client<E> implements AutoCloseable {
    * MissingEventsException} if some are no longer stored.
    */
   public List<Event<E>> eventsOf(Outcome<?> outcome, String scope) {
-    return Recall.eventsOf(session, codec, outcome.position(), scope);
+    return Recall.eventsOf(session, codec, outcome, scope);
   }
 
   /** Returns a stream's events, and then each new one. */

@@ -65,6 +65,8 @@ import tools.jackson.databind.JsonNode;
 public final class Driver {
   private final Map<JsonNode, Client<Payload>> clients = new ConcurrentHashMap<>();
   private final Map<JsonNode, Call> calls = new ConcurrentHashMap<>();
+  // The outcomes of repeated commands, by client and position, for "events_of".
+  private final Map<String, Outcome<?>> repeats = new ConcurrentHashMap<>();
   private final Map<JsonNode, Payments> services = new ConcurrentHashMap<>();
   private final Map<JsonNode, InMemorySpanExporter> exporters = new ConcurrentHashMap<>();
   private final Models models = new Models();
@@ -202,7 +204,9 @@ public final class Driver {
         case "shutdown" -> shutDown(db);
         case "events_of" ->
             db.eventsOf(
-                new Outcome<>(List.of(), List.of(), number(args.get(0)), true),
+                repeats.getOrDefault(
+                    request.get("client") + " " + number(args.get(0)),
+                    new Outcome<>(List.of(), List.of(), number(args.get(0)), true)),
                 args.get(1).asString());
         case "pay" -> service().pay(first(), number(args.get(1)));
         case "tally" -> service().tally(first(), args.get(1).asString());
@@ -307,6 +311,9 @@ public final class Driver {
               .map(id -> new CommandId(request.at("/options/scope").asString(""), id.asString()));
       Decider<Payload, Exception> decider = view -> callBack(view, List.of());
       var outcome = command.isPresent() ? db.decide(command.get(), decider) : db.decide(decider);
+      if (outcome.isRepeat()) {
+        repeats.put(request.get("client") + " " + outcome.position(), outcome);
+      }
       return object(
           "$ events versions is_repeat",
           "Outcome",
@@ -437,7 +444,9 @@ public final class Driver {
             List::of,
             (state, event) -> {
               count.incrementAndGet();
-              return Stream.concat(state.stream(), Stream.of(event.payload().text())).toList();
+              var next = new ArrayList<>(state);
+              next.add(event.payload().text());
+              return next;
             });
     var reversed =
         new Fold<List<String>, Payload>(
@@ -452,7 +461,10 @@ public final class Driver {
             JSON::writeValueAsBytes,
             json -> List.of(JSON.readValue(json, String[].class)));
     return List.of(
-        view.fold(args.get(0).asString(), args.get(3).asBoolean() ? reversed : fold, snapshots),
+        view.fold(
+            args.get(0).asString(),
+            args.get(3).asBoolean() ? reversed : fold,
+            Faulty.orElse(snapshots)),
         count.get());
   }
 }
