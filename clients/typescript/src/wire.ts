@@ -3,19 +3,29 @@
 //
 // Commands are buffered until `flush`, and each reply settles the oldest waiting call. The parser is incremental. It
 // keeps the arrays that are still open on a stack, so only an incomplete line or string is parsed again when more bytes
-// arrive.
+// arrive. tests/libraries/test_parsers.py compares it with hiredis.
 
 import type { Socket } from "node:net";
 import type { Command } from "./resp.js";
 
-const [ARRAY, STRING, NUMBER, STATUS, ERROR, MINUS, ZERO, RETURN] = Buffer.from("*$:+--0\r");
+const [ARRAY, STRING, NUMBER, STATUS, ERROR] = Buffer.from("*$:+-");
+const [MINUS, ZERO, RETURN, NEWLINE] = [0x2d, 0x30, 0x0d, 0x0a];
 const EMPTY = Buffer.alloc(0);
 const LINE_BYTES_MAX = 1 << 20;
+const DIGITS_MAX = "9223372036854775808".length;
+// No string or array of a node is longer. This is also the limit of Redis.
+const LENGTH_MAX = 512 << 20;
+const DEPTH_MAX = 32;
 // A page of events nests its rows this many arrays deep. In a row, the payload and the metadata have these indexes.
 const [ROW_DEPTH, PAYLOAD, METADATA] = [3, 3, 4];
 
 export class ReplyError extends Error {
   override name = "ReplyError";
+}
+
+interface OpenArray {
+  items: unknown[];
+  length: number;
 }
 
 interface Waiter {
@@ -29,8 +39,8 @@ interface Waiter {
 }
 
 /**
- * An error of the socket closes it and fails all calls. So does a reply without a request, an overlong line, an unknown
- * type or a malformed number. The bytes that end a line or a string aren't fully checked.
+ * An error of the socket closes it and fails all calls. So does a reply that is malformed, exceeds a limit, or has no
+ * request. An integer that a number would round comes as a bigint.
  */
 export class Wire {
   readonly #waiters: Waiter[] = [];
@@ -42,7 +52,7 @@ export class Wire {
   #chunkBytes = 0;
   #neededBytes = 0;
   /** The arrays that are incomplete, the outermost first. */
-  readonly #open: { items: unknown[]; length: number }[] = [];
+  readonly #open: OpenArray[] = [];
   #error?: Error;
 
   constructor(readonly socket: Socket) {
@@ -110,32 +120,71 @@ export class Wire {
   /** Consumes all complete values, and returns the number of their bytes. */
   #parse(bytes: Buffer): number {
     this.#neededBytes = 0;
-    for (let at = 0; ; ) {
-      const kind = bytes[at];
-      let end = at;
-      while (end < bytes.length && bytes[end] !== RETURN) end++;
-      if (end - at > LINE_BYTES_MAX) throw notResp();
-      if (end + 2 > bytes.length) return at;
-      let next = end + 2;
-      if (kind === STATUS || kind === ERROR) {
-        const line = bytes.subarray(at + 1, end);
-        this.#add(kind === ERROR ? new ReplyError(line.toString()) : line);
-      } else {
-        const number = numberIn(bytes, at + 1, end);
-        if (kind === NUMBER) this.#add(number);
-        else if (kind !== ARRAY && kind !== STRING) throw notResp();
-        else if (number < 0) this.#add(null);
-        else if (kind === ARRAY && number > 0) this.#open.push({ items: [], length: number });
-        else if (kind === ARRAY) this.#add([]);
-        else {
-          next += number + 2;
-          this.#neededBytes = next > bytes.length ? next - at : 0;
-          if (this.#neededBytes) return at;
-          this.#add(this.#stringIn(bytes, end + 2, next - 2));
-        }
-      }
-      at = next;
+    let used = 0;
+    while (used < bytes.length) {
+      const kind = bytes[used];
+      const next = kind === STATUS || kind === ERROR ? this.#parseLine(bytes, used) : this.#parseNumbered(bytes, used);
+      if (next === used) break;
+      used = next;
     }
+    return used;
+  }
+
+  /** Consumes a status or an error. Returns where the next value begins, or `at` if this one is incomplete. */
+  #parseLine(bytes: Buffer, at: number): number {
+    let end = at + 1;
+    while (end < bytes.length && bytes[end] !== RETURN && bytes[end] !== NEWLINE) end++;
+    if (end - at - 1 > LINE_BYTES_MAX) throw notResp();
+    if (end + 2 > bytes.length) return at;
+    checkLineEnd(bytes, end);
+    const line = bytes.subarray(at + 1, end);
+    this.#add(bytes[at] === ERROR ? new ReplyError(line.toString()) : line);
+    return end + 2;
+  }
+
+  /** Does the same for a value that begins with a number: an integer, a bulk string, or the start of an array. */
+  #parseNumbered(bytes: Buffer, at: number): number {
+    const kind = bytes[at];
+    if (kind !== STRING && kind !== NUMBER && kind !== ARRAY) throw notResp();
+    const isNegative = bytes[at + 1] === MINUS;
+    const first = isNegative ? at + 2 : at + 1;
+    let end = first;
+    let size = 0;
+    for (; end < bytes.length; end++) {
+      const digit = (bytes[end] as number) - ZERO;
+      if (digit < 0 || digit > 9) break;
+      size = 10 * size + digit;
+    }
+    if (end - first > DIGITS_MAX) throw notResp();
+    let next = end + 2;
+    if (next > bytes.length) return at;
+    checkLineEnd(bytes, end);
+    // A number has at least one digit, and only 0 itself begins with a zero.
+    if (end === first || (bytes[first] === ZERO && end > at + 2)) throw notResp();
+    if (kind === NUMBER) {
+      this.#add(size > Number.MAX_SAFE_INTEGER ? bigintIn(bytes, at + 1, end) : isNegative ? -size : size);
+    } else if (size > (isNegative ? 1 : LENGTH_MAX)) {
+      throw notResp();
+    } else if (isNegative) {
+      this.#add(null);
+    } else if (kind === ARRAY) {
+      this.#begin(size);
+    } else {
+      next += (size | 0) + 2; // as a small integer, which V8 indexes faster with
+      if (next > bytes.length) {
+        this.#neededBytes = next - at;
+        return at;
+      }
+      checkLineEnd(bytes, next - 2);
+      this.#add(this.#stringIn(bytes, end + 2, next - 2));
+    }
+    return next;
+  }
+
+  /** An array grows as its items arrive, so a wrong length allocates nothing. */
+  #begin(length: number): void {
+    if (length === 0) this.#add([]);
+    else if (this.#open.push({ items: [], length }) >= DEPTH_MAX) throw notResp();
   }
 
   #stringIn(bytes: Buffer, start: number, end: number): string | Buffer {
@@ -149,26 +198,30 @@ export class Wire {
   /** Puts a value into the innermost array, or hands it to its caller. */
   #add(value: unknown): void {
     let complete = value;
-    for (let array = this.#open.at(-1); array; array = this.#open.at(-1)) {
-      if (array.items.push(complete) < array.length) return;
-      complete = array.items;
-      this.#open.pop();
+    for (const open = this.#open; open.length > 0; open.pop()) {
+      const { items, length } = open[open.length - 1] as OpenArray;
+      if (items.push(complete) < length) return;
+      complete = items;
     }
     const waiter = this.#waiters.shift();
-    if (!waiter) throw new Error(`the node has sent a reply without a request: ${complete}`);
+    if (!waiter) {
+      // Only an error is quoted, as that of a full node. Any other reply may hold events.
+      const reason = complete instanceof ReplyError ? `: ${complete.message}` : "";
+      throw new Error(`the node has sent a reply without a request${reason}`);
+    }
     if (complete instanceof ReplyError) waiter.reject(complete);
     else waiter.resolve(complete);
   }
 }
 
-function numberIn(bytes: Buffer, start: number, end: number): number {
-  if (bytes[start] === MINUS) return -numberIn(bytes, start + 1, end);
-  let number = 0;
-  for (let at = start; at < end; at++) {
-    const digit = Number(bytes[at]) - Number(ZERO);
-    if (!(digit >= 0 && digit <= 9)) throw notResp();
-    number = 10 * number + digit;
-  }
+function checkLineEnd(bytes: Buffer, at: number): void {
+  if (bytes[at] !== RETURN || bytes[at + 1] !== NEWLINE) throw notResp();
+}
+
+/** RESP's integers have 64 bits. */
+function bigintIn(bytes: Buffer, start: number, end: number): bigint {
+  const number = BigInt(bytes.toString("ascii", start, end));
+  if (BigInt.asIntN(64, number) !== number) throw notResp();
   return number;
 }
 

@@ -14,13 +14,16 @@ import java.util.List;
 
 /**
  * Writes commands and reads replies in RESP2. A reply is bytes, a long, a list, null, or a {@link
- * RefusedException}.
+ * RefusedException}. One that is malformed or exceeds a limit gets a {@link ProtocolException}.
+ * tests/libraries/test_parsers.py compares the parser with hiredis.
  */
 final class Resp {
   private static final int BUFFER_BYTES = 16 << 10;
   private static final int LENGTH_BYTES_MAX = "$2147483647\r\n\r\n".length();
   private static final int DEPTH_MAX = 32;
   private static final int LINE_BYTES_MAX = 1 << 20;
+  // No string or array of a node is longer. This is also the limit of Redis.
+  private static final int LENGTH_MAX = 512 << 20;
 
   private final InputStream input;
   private final OutputStream output;
@@ -143,26 +146,31 @@ final class Resp {
 
   private int readLength() throws IOException {
     long length = readNumber();
-    require(length >= -1 && length < Integer.MAX_VALUE);
+    require(length >= -1 && length <= LENGTH_MAX);
     return (int) length;
   }
 
+  /**
+   * A number has at least one digit, and only 0 itself begins with a zero. The sum is kept
+   * negative, where a long reaches further, so an overflow in the last digit makes it positive.
+   */
   private long readNumber() throws IOException {
-    byte digit = readByte();
-    boolean isNegative = digit == '-';
-    long number = 0;
-    for (digit = isNegative ? readByte() : digit; digit != '\r'; digit = readByte()) {
-      require(digit >= '0' && digit <= '9');
-      number = 10 * number + digit - '0';
+    byte first = readByte();
+    boolean isNegative = first == '-';
+    long sum = '0' - (isNegative ? readByte() : first);
+    require(sum >= -9 && sum <= (isNegative ? -1 : 0));
+    for (byte digit = readByte(); digit != '\r'; digit = readByte()) {
+      require(digit >= '0' && digit <= '9' && sum < 0 && sum >= Long.MIN_VALUE / 10);
+      sum = 10 * sum - (digit - '0');
     }
-    require(readByte() == '\n');
-    return isNegative ? -number : number;
+    require(readByte() == '\n' && sum <= 0 && (isNegative || sum != Long.MIN_VALUE));
+    return isNegative ? sum : -sum;
   }
 
   private byte[] readLine() throws IOException {
     var line = new ByteArrayOutputStream();
     for (byte one = readByte(); one != '\r'; one = readByte()) {
-      require(line.size() < LINE_BYTES_MAX);
+      require(one != '\n' && line.size() < LINE_BYTES_MAX);
       line.write(one);
     }
     require(readByte() == '\n');
