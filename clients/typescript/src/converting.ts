@@ -10,7 +10,15 @@
 import { isRecord } from "./checks.js";
 import { type Codec, JsonCodec, upcast } from "./codec.js";
 import { DecodingError } from "./errors.js";
-import { type Metadata, type NewEvent, parse, type RecordedEvent, type Row, StoredEvent } from "./events.js";
+import {
+  eventOf,
+  type Metadata,
+  type NewEvent,
+  parse,
+  type RecordedEvent,
+  type Row,
+  type StoredEvent,
+} from "./events.js";
 import { bareName } from "./keys.js";
 import { findLoss, refuseLosses } from "./losses.js";
 import type { ClientOptions } from "./options.js";
@@ -101,7 +109,7 @@ export class Converter {
 
   /** Decodes a row. `source` names its stream if the row doesn't. A failure is thrown only when `data` is used. */
   decode(row: Row, source: unknown): RecordedEvent {
-    const event = new StoredEvent(row, source);
+    const event = eventOf(row, source);
     const stated = event.metadata.schema_version;
     if (stated !== undefined && this.#versionsRead.size < VERSIONS_READ_MAX && Number.isInteger(Number(stated))) {
       this.#versionsRead.add(stated);

@@ -4,6 +4,7 @@
 // a single stream is read. Parsing leaves `data` unset, for the client's converter to fill in.
 
 import { known } from "./checks.js";
+import { withJson } from "./json.js";
 import { asPosition, type Text } from "./resp.js";
 
 /** An application's events are a union of such types. `data` is stored as JSON, unless it is a Uint8Array. */
@@ -90,49 +91,32 @@ const NEW_FIELDS = ["stream", "type", "data", "metadata", "tags", "due"];
 const JSON_START = /^\s*(?:[-[{"\d]|true|false|null)/;
 
 /** A RecordedEvent whose `data` is yet to be filled in. */
-export class StoredEvent {
-  readonly kind = "event";
-  stream: string;
-  version: number;
-  position: bigint;
-  type: string;
-  data: unknown;
-  metadata: Metadata;
-  tags: string[];
-  id: string;
-  timestamp: Date;
-  payload: Buffer;
-  rawMetadata: Buffer;
-  declare due?: Date;
-  declare fields?: Record<string, Buffer>;
+export type StoredEvent = RecordedEvent<{ type: string; data: unknown }>;
 
-  /** `source` names the stream if the row doesn't. */
-  constructor(row: Row, source: unknown) {
-    const metadata = parse(row[4]);
-    const isObject = metadata && typeof metadata === "object" && metadata !== row[4] && !Array.isArray(metadata);
-    this.stream = row[9]?.toString() ?? String(source);
-    this.version = row[0];
-    this.position = asPosition(row[1]);
-    this.type = row[2].toString();
-    this.metadata = isObject ? (metadata as Metadata) : {};
-    this.tags = row[5]?.length ? row[5].toString().split(",") : [];
-    this.id = row[6].toString();
-    this.timestamp = new Date(row[7]);
-    this.payload = row[3];
-    this.rawMetadata = row[4];
-    if (row[8] !== null) this.due = new Date(row[8]);
-    if (this.type === "$entry") this.fields = fieldsOf(row[3]);
-  }
-
-  /** The position becomes a string. The stored bytes are left out, unless they can't be decoded. */
-  toJSON(): object {
-    const { kind, stream, version, type, metadata, tags, id, timestamp, due, fields } = this;
-    // For an event that can't be decoded, the converter makes `data` a getter that throws.
-    const decodes = "value" in (Object.getOwnPropertyDescriptor(this, "data") ?? {});
-    const content = decodes ? { data: this.data } : { payload: this.payload };
-    const position = `${this.position}`;
-    return { kind, stream, version, position, type, ...content, metadata, tags, id, timestamp, due, fields };
-  }
+/**
+ * Makes a plain object, since applications compare events with literals, and hand them to libraries that refuse an
+ * instance of a class. `source` names the stream if the row doesn't.
+ */
+export function eventOf(row: Row, source: unknown): StoredEvent {
+  const metadata = parse(row[4]);
+  const isObject = metadata && typeof metadata === "object" && metadata !== row[4] && !Array.isArray(metadata);
+  const event: StoredEvent = {
+    kind: "event",
+    stream: row[9]?.toString() ?? String(source),
+    version: row[0],
+    position: asPosition(row[1]),
+    type: row[2].toString(),
+    data: undefined,
+    metadata: isObject ? (metadata as Metadata) : {},
+    tags: row[5]?.length ? row[5].toString().split(",") : [],
+    id: row[6].toString(),
+    timestamp: new Date(row[7]),
+    payload: row[3],
+    rawMetadata: row[4],
+  };
+  if (row[8] !== null) event.due = new Date(row[8]);
+  if (event.type === "$entry") event.fields = fieldsOf(row[3]);
+  return withJson(event);
 }
 
 /** Validates one event, several, or none, and returns them as an array. */

@@ -24,12 +24,10 @@ export function findLoss(given: unknown, back: unknown, path: string): string | 
 
 /** Throws for the first part that JSON.stringify would leave out, or store as null. The value must have no cycle. */
 export function refuseLosses(value: unknown, name: string): void {
-  const isObject = typeof value === "object" && value !== null;
-  if (isObject && !types.isDate(value) && "toJSON" in value && typeof value.toJSON === "function") {
-    refuseInParts(value.toJSON(), name);
-  } else {
-    refuseInParts(value, name);
-  }
+  // JSON.stringify also asks a bigint for its toJSON, which an application may have added to BigInt.
+  const mayConvert = (typeof value === "object" && !types.isDate(value)) || typeof value === "bigint";
+  const toJSON = mayConvert && (value as { toJSON?: unknown } | null)?.toJSON;
+  refuseInParts(typeof toJSON === "function" ? toJSON.call(value, name) : value, name);
 }
 
 function refuseInParts(value: unknown, name: string): void {
