@@ -46,7 +46,8 @@ class Codec(Generic[E]):
     """An event's type is its class's name. `dump` and `load` replace the rules for dataclasses, as for pydantic.
 
     `encode` reads each event back, and raises TypeError if anything is lost. `reads_back=False` turns that off. An
-    event that lacks a field and has an unknown one looks renamed. A `strict` codec refuses it; others only warn."""
+    event that lacks a field and has an unknown one looks renamed. A `strict` codec refuses it; others only warn. The
+    same holds for a value that your own `dump` stores in a changed form, such as a rounded time."""
 
     def __init__(
         self,
@@ -173,20 +174,26 @@ class Codec(Generic[E]):
         except Exception as error:
             where = getattr(error, "__notes__", [f"in {name}"])[0]
             raise TypeError(f"the value {where} couldn't be read again: {error!r}") from error
-        if lost := find_loss(value, back, name, to_plain):
+        lost = find_loss(value, back, name, to_plain)
+        if lost and self._dump is not to_plain and not (self._is_strict or schema.downcast):
+            lost = find_loss(value, back, name, to_plain, json.loads(to_bytes(plain) or "{}"))
+            if not lost:
+                self._warn_once(f"{name} is stored, but its dump or load changes a value")
+        if lost:
             advice = "check its downcast and upcasters" if schema.downcast else "check its annotation"
-            raise TypeError(f"{lost} would come back from JSON as another value: {advice}")
+            raise TypeError(f"{lost} would come back from JSON as another value: {advice}, or pass reads_back=False")
 
     def _with_version(self, metadata: dict[str, Any], name: str, version: int) -> dict[str, Any]:
         """Sets the metadata's `schema_version`.
 
         A stated version that some class of the codec has is taken for a copy from another event, and is replaced. Any
-        other value is the application's own data, and is never overwritten."""
+        other value is the application's own data, and is refused. A codec that doesn't read back keeps that instead, or
+        replaces it if the event's version isn't 1."""
         stated = metadata.get("schema_version", 1)
-        # Only a codec that doesn't read back keeps such a value, and only when it writes version 1.
-        if stated != version and stated not in range(1, max(one.newest for one in self._schemas.values()) + 1):
-            if version == 1 and not self._reads_back:
-                return metadata
+        is_own = stated != version and stated not in range(1, max(one.newest for one in self._schemas.values()) + 1)
+        if is_own and version == 1 and not self._reads_back:
+            return metadata
+        if is_own and self._reads_back:
             raise TypeError(
                 f"{name} is stored in schema version {version}, but its metadata.schema_version is {stated!r}: leave "
                 "that out, and give the codec an upcaster for each older version"

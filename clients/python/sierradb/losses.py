@@ -5,24 +5,34 @@ walked recursively. `to_plain` turns a value into what JSON holds."""
 
 import dataclasses
 from collections.abc import Callable, Iterator, Mapping
+from datetime import date, time, timedelta
+from decimal import Decimal
 from typing import Any
 
+# JSON has no such types, so a `dump` must choose their form.
+FORMATTED = date | time | timedelta | Decimal
 
-def find_loss(given: Any, back: Any, path: str, to_plain: Callable[[Any], Any]) -> str | None:
+
+def find_loss(given: Any, back: Any, path: str, to_plain: Callable[[Any], Any], dumped: Any = None) -> str | None:
     """Returns the path of the first part of `given` that `back` lacks, or has changed.
 
     A part counts as kept if only its type differs, as for a tuple in a list's place, or a UUID in a field of type Any.
+    `dumped` is the JSON that the application's own `dump` has made of `given`. A single value that is in there may come
+    back changed, as a rounded time does.
     """
     if given == back:
         return None
     ours, theirs = dict(parts_of(given, to_plain)), dict(parts_of(back, to_plain))
     if not ours:
-        return None if back is not None and str(to_plain(given)) == str(to_plain(back)) else path
+        is_converted = dumped is not None and (type(back) is type(given) or isinstance(given, FORMATTED))
+        return None if back is not None and (is_converted or str(to_plain(given)) == str(to_plain(back))) else path
     if isinstance(given, Mapping) and len(ours) < len(given):
         return path  # two keys have the same text
+    stored = {} if dumped is None else {caseless(name): part for name, part in parts_of(dumped, to_plain)}
     for name, part in ours.items():
-        lost = find_loss(part, theirs[name], f"{path}.{name}", to_plain) if name in theirs else f"{path}.{name}"
-        if lost:
+        if name not in theirs:
+            return f"{path}.{name}"
+        if lost := find_loss(part, theirs[name], f"{path}.{name}", to_plain, stored.get(caseless(name))):
             return lost
     # All parts are kept. It is still a loss if a dataclass comes back as another one, such as its base class.
     is_other_class = dataclasses.is_dataclass(back) and not isinstance(given, Mapping) and type(back) is not type(given)
@@ -40,6 +50,11 @@ def parts_of(value: Any, to_plain: Callable[[Any], Any]) -> Iterator[tuple[str, 
         yield from ((str(index), item) for index, item in enumerate(items))
     elif to_plain(value) is value:
         yield from getattr(value, "__dict__", {}).items()  # the classes of a custom `dump`
+
+
+def caseless(name: str) -> str:
+    """Returns the same for `paid_at` and `paidAt`, since a `dump` may change the style of names."""
+    return name.replace("_", "").replace("-", "").lower()
 
 
 def text_of_key(key: Any) -> str:

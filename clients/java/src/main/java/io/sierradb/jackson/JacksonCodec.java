@@ -14,8 +14,9 @@ import tools.jackson.databind.ObjectMapper;
  * programs should use directly. This codec needs Jackson 3, always writes the newest schema
  * version, and only warns of renamed fields and types.
  *
- * <p>It refuses a new event that wouldn't be read back without loss. An upcaster turns the JSON of
- * one schema version into that of the next.
+ * <p>It refuses a new event that wouldn't be read back without loss. Of a change that the
+ * application's annotations or mapper ask for, such as a rounded time, it only warns. An upcaster
+ * turns the JSON of one schema version into that of the next.
  */
 public final class JacksonCodec<E> implements Codec<E> {
   private final ObjectMapper mapper;

@@ -142,7 +142,7 @@ public final class JsonCodec<E> implements Codec<E> {
     byte[] newest = trip.write(type, event);
     byte[] bytes = schema.downcaster() == null ? newest : schema.downcaster().apply(newest);
     if (readsBack) {
-      trip.check(type, event, schema.upcast(bytes, version));
+      check(trip, type, event, schema.upcast(bytes, version));
     }
     return new Payload(type, version, bytes);
   }
@@ -179,11 +179,28 @@ public final class JsonCodec<E> implements Codec<E> {
 
   @Override
   public int newestSchemaVersion() {
-    return schemas.values().stream().mapToInt(Schema::newest).max().orElse(1);
+    return readsBack
+        ? schemas.values().stream().mapToInt(Schema::newest).max().orElse(1)
+        : Codec.super.newestSchemaVersion();
   }
 
   JsonCodec<E> withJsonUpcaster(Class<? extends E> kind, int from, UnaryOperator<byte[]> upcaster) {
     return with(schemaOf(kind).withUpcaster(from, upcaster));
+  }
+
+  private void check(RoundTrip trip, String type, E event, byte[] bytes) {
+    try {
+      trip.check(type, event, bytes);
+    } catch (IllegalArgumentException loss) {
+      if (isStrict) {
+        throw loss;
+      }
+      new LenientRoundTrip(json).check(type, event, bytes);
+      doubt(
+          type
+              + " is stored, but its annotations or the mapper change it. If that is intended,"
+              + " the codec's unchecked() saves the time of this check");
+    }
   }
 
   private JsonCodec<E> with(Schema<E> schema) {

@@ -10,6 +10,8 @@ import java.time.ZonedDateTime;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
+import java.util.Collections;
+import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -20,9 +22,17 @@ import java.util.stream.IntStream;
 /**
  * Reads an event's JSON back, so that an incomplete event is refused before it is sent. Equal
  * objects pass at once. Others are compared part by part, since not every class has an {@code
- * equals}.
+ * equals}. An instance serves one event.
  */
-record RoundTrip(Json json) {
+sealed class RoundTrip permits LenientRoundTrip {
+  final Json json;
+  // The objects whose fields are being compared. A part may refer back to its owner.
+  private final Set<Object> owners = Collections.newSetFromMap(new IdentityHashMap<>(0));
+
+  RoundTrip(Json json) {
+    this.json = json;
+  }
+
   byte[] write(String type, Object event) {
     try {
       return json.write(event);
@@ -59,11 +69,26 @@ record RoundTrip(Json json) {
       compareItems(path, given, back);
     } else if (given.getClass() != back.getClass()) {
       compareUntyped(path, given, back);
-    } else if (isOfJdk(given)) {
-      refuseUnless(isSameValue(given, back), path);
     } else {
-      compareFields(path, given, back);
+      compareSameClass(path, given, back);
     }
+  }
+
+  void compareSameClass(String path, Object given, Object back) {
+    if (isOfJdk(given)) {
+      refuseUnless(isSameValue(given, back), path);
+    } else if (owners.add(given)) {
+      try {
+        compareFields(path, given, back);
+      } finally {
+        owners.remove(given);
+      }
+    }
+  }
+
+  /** Tells whether the comparison skips this field of an object of the class {@code owner}. */
+  boolean isLeftOut(Field field, Class<?> owner) {
+    return field.isAnnotationPresent(JsonIgnore.class);
   }
 
   /** The keys of a map without a type come back as strings. */
@@ -113,7 +138,7 @@ record RoundTrip(Json json) {
     for (Class<?> kind = given.getClass(); kind != null; kind = kind.getSuperclass()) {
       for (Field field : kind.getDeclaredFields()) {
         boolean isState = (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0;
-        if (isState && !field.isAnnotationPresent(JsonIgnore.class) && field.trySetAccessible()) {
+        if (isState && !isLeftOut(field, given.getClass()) && field.trySetAccessible()) {
           try {
             compare(path + "." + field.getName(), field.get(given), field.get(back));
           } catch (IllegalAccessException e) {
@@ -165,7 +190,9 @@ record RoundTrip(Json json) {
 
   private static IllegalArgumentException refusal(String path, String what, Throwable cause) {
     return new IllegalArgumentException(
-        path + " " + what + ": use a record or an OffsetDateTime, or add Jackson's annotations",
+        "%s %s: use a record or an OffsetDateTime, or add Jackson's annotations"
+                .formatted(path, what)
+            + ". The codec's unchecked() stores it as it is",
         cause);
   }
 }

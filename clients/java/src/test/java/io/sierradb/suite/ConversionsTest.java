@@ -1,0 +1,156 @@
+package io.sierradb.suite;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.fasterxml.jackson.annotation.JsonBackReference;
+import com.fasterxml.jackson.annotation.JsonFormat;
+import com.fasterxml.jackson.annotation.JsonIgnore;
+import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
+import com.fasterxml.jackson.annotation.JsonInclude;
+import com.fasterxml.jackson.annotation.JsonManagedReference;
+import com.fasterxml.jackson.annotation.JsonProperty;
+import com.fasterxml.jackson.annotation.JsonTypeInfo;
+import io.sierradb.Codec;
+import io.sierradb.Fixture;
+import io.sierradb.Metadata;
+import io.sierradb.NewEvent;
+import io.sierradb.jackson.JacksonCodec;
+import io.sierradb.jackson.JsonCodec;
+import io.sierradb.suite.CodecTest.Money;
+import java.time.Instant;
+import java.time.ZoneId;
+import java.time.ZonedDateTime;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.Test;
+import tools.jackson.databind.ObjectMapper;
+import tools.jackson.databind.cfg.DateTimeFeature;
+import tools.jackson.databind.json.JsonMapper;
+
+/**
+ * Shows that JacksonCodec stores what the application's annotations or mapper convert or omit, and
+ * still refuses what Jackson loses unasked. JsonCodec refuses both. Jackson doesn't see the cents
+ * of a Money.
+ */
+final class ConversionsTest {
+  private static final String MILLISECONDS = "yyyy-MM-dd'T'HH:mm:ss.SSSX";
+  private static final Instant NOW = Instant.parse("2027-01-04T10:00:00.123456Z");
+
+  @JsonTypeInfo(use = JsonTypeInfo.Id.CLASS)
+  interface Method {}
+
+  record Card(String number) implements Method {}
+
+  static final class Basket {
+    private Object cache = new Object();
+
+    @JsonIgnore
+    public Object getCache() {
+      return cache;
+    }
+  }
+
+  static final class Parcel {
+    @JsonManagedReference public Label label;
+  }
+
+  static final class Label {
+    @JsonBackReference public Parcel parcel;
+  }
+
+  sealed interface Shop {}
+
+  record Placed(@JsonFormat(pattern = MILLISECONDS, timezone = "UTC") Instant at, Method method)
+      implements Shop {}
+
+  record Booked(@JsonFormat(pattern = MILLISECONDS) ZonedDateTime at) implements Shop {}
+
+  record Priced(@JsonFormat(pattern = MILLISECONDS, timezone = "UTC") Instant at, Money price)
+      implements Shop {}
+
+  record Listed(
+      @JsonFormat(with = JsonFormat.Feature.ACCEPT_SINGLE_VALUE_AS_ARRAY) List<Money> prices)
+      implements Shop {}
+
+  @JsonIgnoreProperties("session")
+  record Visited(String page, Object session) implements Shop {}
+
+  @JsonInclude(JsonInclude.Include.NON_EMPTY)
+  record Tagged(List<String> tags) implements Shop {}
+
+  record Registered(@JsonProperty(access = JsonProperty.Access.WRITE_ONLY) String password)
+      implements Shop {}
+
+  record Filled(Basket basket) implements Shop {}
+
+  record Packed(Parcel parcel) implements Shop {}
+
+  record Seen(Map<String, List<Instant>> times, Method method, Money price) implements Shop {}
+
+  private static final JacksonCodec<Shop> CODEC = JacksonCodec.of(Shop.class);
+  private static final ObjectMapper IN_MILLISECONDS =
+      JsonMapper.builder()
+          .enable(DateTimeFeature.WRITE_DATES_AS_TIMESTAMPS)
+          .disable(DateTimeFeature.WRITE_DATE_TIMESTAMPS_AS_NANOSECONDS)
+          .disable(DateTimeFeature.READ_DATE_TIMESTAMPS_AS_NANOSECONDS)
+          .build();
+
+  private static void refuses(Codec<Shop> codec, String path, Shop event) {
+    String text =
+        assertThrows(IllegalArgumentException.class, () -> codec.encode(event)).getMessage();
+    assertTrue(text.startsWith(path) && text.contains("unchecked()"), text);
+  }
+
+  @Test
+  void storesWhatAnnotationsConvertOrOmit() {
+    var strict = JsonCodec.of(Shop.class);
+    for (Shop event :
+        List.of(
+            new Placed(NOW, new Card("1")),
+            new Booked(NOW.atZone(ZoneId.of("Europe/Paris"))),
+            new Visited("home", new Object()),
+            new Tagged(List.of()),
+            new Registered("secret"),
+            new Filled(new Basket()))) {
+      assertEquals(CODEC.unchecked().encode(event).text(), CODEC.encode(event).text());
+      refuses(strict, event.getClass().getSimpleName(), event);
+    }
+  }
+
+  @Test
+  void storesWhatTheMapperConverts() {
+    var codec = JacksonCodec.of(Shop.class, IN_MILLISECONDS);
+    var seen = new Seen(Map.of("shop", List.of(NOW)), new Card("1"), null);
+    assertTrue(codec.encode(seen).text().contains("[" + NOW.toEpochMilli() + "]"));
+    refuses(JsonCodec.of(Shop.class, IN_MILLISECONDS), "Seen.times", seen);
+  }
+
+  @Test
+  void aConversionHidesNoLossBesideIt() {
+    refuses(CODEC, "Priced.price.cents ", new Priced(NOW, Money.of(5)));
+    refuses(CODEC, "Listed.prices.0.cents ", new Listed(List.of(Money.of(5))));
+    var seen = new Seen(Map.of("shop", List.of(NOW)), null, Money.of(5));
+    refuses(JacksonCodec.of(Shop.class, IN_MILLISECONDS), "Seen.price.cents ", seen);
+  }
+
+  @Test
+  void aPartMayReferToItsOwner() {
+    var parcel = new Parcel();
+    parcel.label = new Label();
+    parcel.label.parcel = parcel;
+    for (Codec<Shop> codec : List.of(CODEC, JsonCodec.of(Shop.class))) {
+      assertEquals("{\"parcel\":{\"label\":{}}}", codec.encode(new Packed(parcel)).text());
+    }
+  }
+
+  @Test
+  void anUncheckedCodecTakesAnySchemaVersionInTheMetadata() {
+    NewEvent<Shop> event = NewEvent.of("order-1", new Tagged(List.of("new")));
+    List<NewEvent<? extends Shop>> events =
+        List.of(event.withMetadata(Metadata.of(Map.of("schema_version", 7))));
+    assertThrows(IllegalArgumentException.class, () -> new Fixture<>(CODEC).when(view -> events));
+    assertEquals(events, new Fixture<>(CODEC.unchecked()).when(view -> events));
+  }
+}
