@@ -18,7 +18,9 @@ import even
 import formats
 import growth
 import interface
+import judges
 import leftovers
+import library_versions
 import make_directories
 import misread
 import mixed
@@ -40,14 +42,15 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 PARTS = ["interface", "directories", "programs", "access", "rolling", "formats", "positions", "growth", "zones",
          "transactions", "tags", "runs", "workers", "commits", "ages", "even", "splits", "archive", "misread", "mixed"]
 QUICK_PARTS = PARTS[:3]
-# This part needs Node.js and Java, so it runs only when it is named.
-ALL_PARTS = [*PARTS, "libraries"]
+# The last parts need Node.js and Java, so they run only when they are named.
+ALL_PARTS = [*PARTS, "libraries", "judges"]
 # The quick run opens these, and one directory of each other format.
 QUICK_DIRECTORIES = ["0.4.0/merged", "0.4.0/timed", "0.4.0/archive-plain", "0.4.0/archive-encrypted"]
 BEFORE_ORDER = BEFORE_ZONES = BEFORE_TRANSACTIONS = BEFORE_TAGS = BY_VERSION["0.2.0"]
 BEFORE_RUNS = BEFORE_WORKERS = BY_VERSION["0.3.0"]
 BEFORE_COMMITS = BY_VERSION["0.4.0"]
 BEFORE_EVEN = BEFORE_SPLITS = BY_VERSION["0.5.0"]
+FIRST_JUDGE = BY_VERSION["0.5.0"]  # the first release with all three libraries
 # A case is its name, the release that it must build, and the function that runs it.
 Case = tuple[str, Release | None, Callable[[], None]]
 
@@ -59,6 +62,7 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
     match part:
         case "interface":
             yield case(part, None, interface.check)
+            yield "library-versions", None, functools.partial(library_versions.check, result)
         case "directories" if options.quick:
             # The last directory of each format counts, which is that of its first release, if one wrote it.
             writers = [*UNRELEASED, *reversed(RELEASES)]
@@ -90,6 +94,10 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
                 if not options.quick:
                     yield case(f"{name}-library", release, compiled.with_its_library, release, language)
                     yield case(f"{name}-server", release, compiled.with_its_server, release, language)
+        case "judges":
+            for release in RELEASES[RELEASES.index(FIRST_JUDGE):]:
+                yield from (case(f"{release.version}/{name}", release, judges.run, release, name)
+                            for name in judges.CASES)
         case "access":
             yield from (case(f"{each.version}/access", each, access.check, each) for each in RELEASES)
         case "rolling":
@@ -171,6 +179,7 @@ def main() -> None:
         make_directories.make(options.build, options.port, folder)
         programs.record(options.source, options.build, options.port, folder)
         compiled.record(options.source, options.build, options.port, folder)
+        library_versions.record(options.source, folder)
         return
     if not options.quick:
         print(f"seed {options.seed}", flush=True)
