@@ -21,7 +21,7 @@ Write = int | str | Versions | Outcome | Erased | None
 # A position from here on is a time in nanoseconds. Only events of the first releases have lower ones.
 TIMED_POSITION_MIN = 2**57
 # A wait pauses for this share of the time that it has taken so far, within these bounds.
-POLL_SHARE, POLL_S_MIN, POLL_S_MAX = 0.2, 0.0003, 0.05
+POLL_SHARE, POLL_S_MIN, POLL_S_MAX = 0.2, 0.0003, 0.25
 # A request that a wait has begun gets at least this long, even beyond the timeout.
 REQUEST_S_MIN = 1.0
 SEARCH_EVENTS_MAX = 256

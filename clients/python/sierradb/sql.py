@@ -51,6 +51,7 @@ class WatchedCursor:
             self._begun.append(coroutine := found(*arguments, **options))
             return coroutine
 
+        vars(self)[name] = begin  # The next call skips this lookup.
         return begin
 
     def __setattr__(self, name: str, value: Any) -> None:
@@ -61,12 +62,10 @@ class WatchedCursor:
 
     def check_awaited(self) -> None:
         """Raises TypeError unless all calls since the last check have run to their end."""
-        unfinished = [one for one in self._begun if inspect.getcoroutinestate(one) != inspect.CORO_CLOSED]
-        self._begun.clear()
-        for one in unfinished:
-            one.close()
-        if unfinished:
-            raise TypeError(f"the handler hasn't awaited {unfinished[0].__name__}: make it `async`, and add `await`")
+        while self._begun:
+            if (coroutine := self._begun.pop()).cr_frame:  # A coroutine that has ended has no frame.
+                coroutine.close()
+                raise TypeError(f"the handler hasn't awaited {coroutine.__name__}: make it `async`, and add `await`")
 
 
 class Link:
@@ -75,13 +74,14 @@ class Link:
     def __init__(self, database: "Database", connection: Any, lender: Any) -> None:
         self.database, self.connection, self.lender = database, connection, lender
         self.is_sqlite = hasattr(connection, "executescript")
+        self._libpq = getattr(connection, "pgconn", None) or getattr(connection, "info", None)  # of psycopg 3 or 2
         self._cursor: Any = None
 
     def is_in_transaction(self) -> bool | None:
         """Tells whether a transaction is open, or returns None if the driver doesn't say."""
         if self.is_sqlite:
             return getattr(self.connection, "in_transaction", None)
-        status = getattr(getattr(self.connection, "info", None), "transaction_status", None)
+        status = getattr(self._libpq, "transaction_status", None)
         return None if status is None else status in LIBPQ_IN_TRANSACTION
 
     def execute(self, statement: str) -> Operation[int]:
