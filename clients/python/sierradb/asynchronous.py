@@ -283,8 +283,12 @@ class AsyncClient:
         try:
             views = () if call.decision is None else (AsyncView(self, call.decision),)
             value = call.function(*views, *call.arguments)
+            if not inspect.isawaitable(value):
+                return value
+            if call.seconds is None:
+                return await value
             async with asyncio.timeout(call.seconds):
-                return await value if inspect.isawaitable(value) else value
+                return await value
         except BaseException as error:
             task = asyncio.current_task()
             ends_task = isinstance(error, KeyboardInterrupt | SystemExit | GeneratorExit) or (
