@@ -1,6 +1,7 @@
 package io.sierradb;
 
 import io.sierradb.ModelFeed.Page;
+import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.List;
 import java.util.Optional;
@@ -200,16 +201,17 @@ final class ModelRun<E> {
 
   private void store(ModelRow row, ModelRow marked, Page<E> page)
       throws SQLException, BatchFailure {
+    Connection sql = new HandlerConnection(table, marked).proxy();
     Batch.Item<E> current = null;
     try {
       setInHandlers(true);
       try {
         if (row.isNew()) {
-          model.setup.run(table.sql);
+          model.setup.run(sql);
         }
         for (Batch.Item<E> item : page.items()) {
           current = item;
-          handle(item);
+          handle(sql, item);
         }
         current = null;
       } finally {
@@ -217,7 +219,7 @@ final class ModelRun<E> {
       }
       throwIfCutOff();
       if (!table.replace(marked, row.movedTo(page.checkpoint()))) {
-        throw new IllegalStateException("a handler must not end the transaction");
+        throw new IllegalStateException(HandlerConnection.MISUSE);
       }
       table.sql.commit();
     } catch (Throwable thrown) {
@@ -228,12 +230,12 @@ final class ModelRun<E> {
     pauseMs = PAUSE_MS_MIN;
   }
 
-  private void handle(Batch.Item<E> item) throws Exception {
+  private void handle(Connection sql, Batch.Item<E> item) throws Exception {
     throwIfCutOff();
     if (item instanceof Event<E> event) {
-      model.apply.handle(table.sql, event);
+      model.apply.handle(sql, event);
     } else {
-      model.erase.handle(table.sql, (Batch.Erasure<E>) item);
+      model.erase.handle(sql, (Batch.Erasure<E>) item);
     }
   }
 

@@ -193,6 +193,39 @@ final class ReadModelTest {
   }
 
   @Test
+  void aHandlerCannotCommitUnnoticedOrCloseTheConnection() throws Exception {
+    long position = append();
+    for (ReadModel.Setup commit :
+        List.<ReadModel.Setup>of(Connection::commit, sql -> sql.setAutoCommit(true))) {
+      var tries = new CountDownLatch(2);
+      var model =
+          model(this::connect)
+              .apply(
+                  (sql, event) -> {
+                    tries.countDown();
+                    sql.rollback();
+                    insert(sql, event);
+                    commit.run(sql);
+                  })
+              .start();
+      tries.await();
+      model.close();
+      assertEquals(State.FAILING, model.status().state());
+      assertEquals(List.of(), seen());
+    }
+    model(this::connect)
+        .apply(
+            (sql, event) -> {
+              try (sql) {
+                insert(sql, event);
+              }
+            })
+        .start()
+        .waitFor(position, LONG);
+    assertEquals(List.of("0"), seen());
+  }
+
+  @Test
   void aSetupThatFailsAfterItsDdlRunsAgain() throws Exception {
     var isBroken = new AtomicBoolean(true);
     var model = model(this::connect);
