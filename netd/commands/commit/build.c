@@ -250,18 +250,24 @@ static enum handled take_turn(const struct build *build)
          (commit->ack_count > 0 && !uuid_equal(&build->acked_key, &request->append.partition_key)));
     const bool has_steps = may_take_two_phases || exec->append_count == 0 || build->has_conditions;
     /* The 1 is this request, which is in flight already, but isn't marked as deciding yet. */
-    if (has_steps && replies->in_flight[CLASS_APPEND] - 1 > replies->deciding[CLASS_APPEND])
+    const uint32_t earlier = replies->in_flight[CLASS_APPEND] - 1;
+    const bool follows_only_commits = earlier <= replies->deciding[CLASS_APPEND];
+    if (has_steps && !follows_only_commits)
         return HANDLED_STALL;
     for (size_t i = 0; replies->commit_keys.count > 0 && i < key_count(exec); i++) {
         if (hash_index_first(&replies->commit_keys, key_hash(exec, i)) != NULL)
             return HANDLED_STALL;
     }
-    if (!has_steps)
+    if (!has_steps && (earlier == 0 || !follows_only_commits))
         return HANDLED_LATER;
     request_mark_steps(request);
     /* The commit gets a writer id of its own. A bucket's wait queue keeps each writer's requests in
-     * order, which could make one transaction wait for another that waits for its keys. */
-    request->append.writer = load_u64(services_random(request->services, sizeof(uint64_t))) | 1;
+     * order, which could make one transaction wait for another that waits for its keys. And where
+     * callers share a connection, one locked key would hold up the keys of all later commits. */
+    request->append.writer =
+        (has_steps ? load_u64(services_random(request->services, sizeof(uint64_t)))
+                   : name_hash_id(append_writer(request), &request->append.partition_key)) |
+        1;
     if (!may_take_two_phases)
         return HANDLED_LATER;
     if (replies->commit_keys.count == 0)

@@ -100,8 +100,8 @@ def test_a_commit_whose_condition_needs_a_read_keeps_its_place(client, name):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kinds", [("XADD", "one key"), ("one key", "XADD"), ("one key", "one key"),
-                                   ("XADD", "two keys")], ids=" before ".join)
+@pytest.mark.parametrize("kinds", [("XADD", "one key"), ("one key", "XADD"), ("XADD", "two keys")],
+                         ids=" before ".join)
 def test_nothing_passes_a_write_that_waits_for_a_lock(start, kinds):
     """`free` isn't locked, but shares the partition of SOURCE, so their sequences show the order of the two writes. The
     watcher's append gives the second write time to overtake."""
@@ -119,6 +119,23 @@ def test_nothing_passes_a_write_that_waits_for_a_lock(start, kinds):
         sequences = [client.ok("ESCAN", stream, "-", "+")["events"][-1]["partition_sequence"]
                      for stream in (SOURCE, free)]
         assert sequences == sorted(sequences)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("before", [0, 1])
+def test_a_commit_that_waits_for_a_lock_holds_up_only_its_own_key(start, before):
+    """`free` shares the bucket of SOURCE. The commits of SOURCE keep their order, and the XADD stays behind them."""
+    node, free = start(CONFIG), stream_in_partition("free", 0)
+    with node.client() as client, node.client() as watcher:
+        with held_transfer(node):
+            commits = [request(event(stream)) for stream in [free] * before + [SOURCE, SOURCE, free]]
+            for words in *commits, xadd(free):
+                client.send(*words)
+            wait_for("the last commit is stored", lambda: watcher.ok("XLEN", free) > before)
+            watcher.ok(*xadd(stream_in_partition("witness", 0)))
+            assert watcher.ok("XLEN", free) == before + 1
+        first, second, last = [outcome(client.reply()) for _ in commits][before:]
+        assert (second, last) == ([first[0] + 1], [before])
 
 
 @pytest.mark.slow
