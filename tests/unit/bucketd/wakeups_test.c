@@ -7,6 +7,7 @@
  * A bucket is one replicated log, and a link its connection to a node. The group reads the streams
  * "order-*" (KEY). A woken node waits no longer until it reads again. A consumer holds a delivered
  * event for a lease, unless it reads with GROUP_NO_ACK. GROUP_MOVE sets the group's position. */
+#include "proto/filter.h"
 #include "proto/groups.h"
 #include "tests/unit/bucketd/bucket_run.h"
 #include "tests/unit/run.h"
@@ -27,12 +28,8 @@ static struct buf *outbox(struct env *env, uint32_t link)
     return link == 1 ? run_outbox(env, link) : &outboxes[link];
 }
 
-/* Sends a request for the group from this node, and returns how many events the reply has. */
-static unsigned ask(uint32_t node, struct msg_group_req req)
+static void send_request(uint32_t node, struct msg_group_req req)
 {
-    struct msg msg;
-    struct rec_stored_event event;
-    unsigned count = 0;
     req.key = KEY;
     req.group = GROUP;
     req.token = ++token;
@@ -40,6 +37,14 @@ static unsigned ask(uint32_t node, struct msg_group_req req)
     req.bytes = 1U << 20;
     bucket_on_message(run->bucket, node + 2,
                       &(struct msg){.tag = TAG_group_req, .u.group_req = req});
+}
+
+/* Returns how many events the replies to this node have. */
+static unsigned replies_to(uint32_t node)
+{
+    struct msg msg;
+    struct rec_stored_event event;
+    unsigned count = 0;
     bucket_run_settle(run);
     for (struct span rest = buf_span(&outboxes[node + 2]); msg_unpack(&rest, &msg) == ERR_OK;) {
         ck_assert_int_ne(msg.tag, TAG_fail_reply);
@@ -49,6 +54,27 @@ static unsigned ask(uint32_t node, struct msg_group_req req)
     }
     outboxes[node + 2].len = 0;
     return count;
+}
+
+static unsigned ask(uint32_t node, struct msg_group_req req)
+{
+    send_request(node, req);
+    return replies_to(node);
+}
+
+/* Makes node 7 give the group a filter for events of this type, and takes one turn. */
+static void send_filter(const char *type)
+{
+    struct buf filter = {0}, config = {0};
+    filter_pack_item(&filter);
+    filter_pack_item_name(&filter, span_str(type));
+    rec_pack_group_config(&config, &(struct rec_group_config){.filter = buf_span(&filter)});
+    send_request(7, (struct msg_group_req){.op = GROUP_CONFIGURE,
+                                           .number = SETTING_FILTER,
+                                           .config = buf_span(&config)});
+    bucket_turn(run->bucket);
+    buf_release(&filter);
+    buf_release(&config);
 }
 
 static unsigned read_at(uint32_t node)
@@ -157,6 +183,43 @@ START_TEST(a_move_wakes_one_node_and_the_end_of_the_group_all)
 }
 END_TEST
 
+START_TEST(a_new_filter_decides_what_is_news)
+{
+    send_filter("Paid");
+    ck_assert_uint_eq(woken_after(0), 0xff);
+    ck_assert_uint_eq(read_at(0), 0);
+    send_filter("Refunded");
+    ck_assert_uint_eq(woken_after(0), 0x01);
+    ck_assert_uint_eq(read_at(0), 0);
+    run->event_name = "Refunded";
+    bucket_run_append(run, 0, "order-1", 10);
+    ck_assert_uint_eq(woken_after(0), 0x01);
+}
+END_TEST
+
+/* After the restart, the read waits for the disk, so the change overtakes it. */
+START_TEST(a_read_under_way_skips_no_event_of_a_new_filter)
+{
+    send_filter("Paid");
+    for (unsigned i = 0; i < 10; i++) {
+        run->event_name = i < 7 ? "Refunded" : "Paid";
+        bucket_run_append(run, 0, "order-1", 10);
+    }
+    while (bucket_run_segments(run) < 3)
+        bucket_run_append(run, 0, "cart-1", 2000);
+    bucket_run_close(run);
+    bucket_run_open(run);
+    (void)woken_after(0);
+    run->mem->cold = true;
+    send_request(0, (struct msg_group_req){.op = GROUP_READ, .consumer = span_str("c")});
+    bucket_turn(run->bucket);
+    ck_assert_uint_eq(outboxes[0 + 2].len, 0);
+    send_filter("Refunded");
+    const unsigned first = replies_to(0);
+    ck_assert_uint_eq(first + read_at(0), 7);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("wakeups");
@@ -166,5 +229,7 @@ int main(void)
     tcase_add_test(tcase, the_end_of_a_lease_is_news);
     tcase_add_test(tcase, events_of_other_keys_wake_one_node_a_second_later);
     tcase_add_test(tcase, a_move_wakes_one_node_and_the_end_of_the_group_all);
+    tcase_add_test(tcase, a_new_filter_decides_what_is_news);
+    tcase_add_test(tcase, a_read_under_way_skips_no_event_of_a_new_filter);
     return run_case(tcase);
 }
