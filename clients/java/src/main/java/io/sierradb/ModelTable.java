@@ -57,6 +57,8 @@ final class ModelTable implements AutoCloseable {
       CREATE TABLE IF NOT EXISTS sierradb_models (name varchar(64) PRIMARY KEY, source varchar(64),
         checkpoint varchar(128), moved_ms bigint, failure varchar(128), failed_at bigint,
         skipped text)""";
+  private static final String INSERT =
+      "INSERT INTO sierradb_models VALUES (?, ?, ?, 0, NULL, NULL, '')";
   private static final String SELECT =
       """
       SELECT source, checkpoint, moved_ms, failure, failed_at, skipped
@@ -108,7 +110,7 @@ final class ModelTable implements AutoCloseable {
   /** Inserts the row, unless another instance is faster. */
   void create() throws SQLException {
     try {
-      commit(insertOf(name));
+      commit(INSERT, name, address.source, ModelRow.NEW.checkpoint());
     } catch (SQLException failure) {
       readAfter(failure).orElseThrow(() -> failure);
     }
@@ -142,10 +144,10 @@ final class ModelTable implements AutoCloseable {
   /** Proves that a rollback undoes a change, whatever the driver and its wrappers claim. */
   void checkTransactions() throws SQLException {
     String probe = "probe " + UUID.randomUUID();
-    execute(insertOf(probe));
+    execute(INSERT, probe, address.source, ModelRow.NEW.checkpoint());
     sql.rollback();
     if (select(probe).isPresent()) {
-      commit("DELETE FROM sierradb_models WHERE name = '" + probe + "'");
+      commit("DELETE FROM sierradb_models WHERE name = ?", probe);
       throw new Misuse(
           name + " needs transactions, but its connection has kept a change after a rollback");
     }
@@ -233,9 +235,9 @@ final class ModelTable implements AutoCloseable {
     }
   }
 
-  private void commit(String statement) throws SQLException {
+  private void commit(String statement, String... values) throws SQLException {
     limitIdleTime();
-    execute(statement);
+    execute(statement, values);
     sql.commit();
   }
 
@@ -247,12 +249,6 @@ final class ModelTable implements AutoCloseable {
     } catch (SQLException e) {
       throw failure;
     }
-  }
-
-  /** Each value is a validated name, a hash or a constant, so none needs quoting. */
-  private String insertOf(String key) {
-    return "INSERT INTO sierradb_models VALUES ('%s', '%s', '%s', 0, NULL, NULL, '')"
-        .formatted(key, address.source, ModelRow.NEW.checkpoint());
   }
 
   private Optional<ModelRow> select(String key) throws SQLException {
@@ -286,9 +282,12 @@ final class ModelTable implements AutoCloseable {
     update.setString(6, name);
   }
 
-  private void execute(String text) throws SQLException {
-    try (var statement = sql.createStatement()) {
-      statement.execute(text);
+  private void execute(String text, String... values) throws SQLException {
+    try (PreparedStatement statement = sql.prepareStatement(text)) {
+      for (int at = 0; at < values.length; at++) {
+        statement.setString(at + 1, values[at]);
+      }
+      statement.execute();
     }
   }
 }
