@@ -11,6 +11,7 @@ In the end, an erasure must become `gone`, and then no file may have anything th
 import contextlib
 import random
 import re
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -188,7 +189,7 @@ class Trial:
         else:
             expect(self.cell.kind.name == "boot" or self.cell.mishap in ("foreign", "peer"), f"no way out: {trouble}")
             remove(Path(self.node.dir, self.cell.path))
-        Path(self.node.log_path).rename(self.folder / "refusal.log")
+        shutil.move(self.node.log_path, self.folder / "refusal.log")
         self.start(self.node)
 
     def start(self, node: Node) -> None:
