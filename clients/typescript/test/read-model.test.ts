@@ -82,6 +82,8 @@ describe("a read model on SQLite", () => {
     const ended = model.start();
     const position = await store.add("own-1");
     await eventually(() => gate.isReached);
+    // SQLite's own wait for the lock would block the handler too.
+    deepEqual(handles.at(-1)?.prepare("PRAGMA busy_timeout").pluck().all(), [0]);
     const reset = model.reset();
     await rejects(model.waitFor(position, { timeoutMs: 20 }), ModelTimeoutError);
     gate.open();
