@@ -74,7 +74,7 @@ class Connection:
     async def exchange(self, commands: Sequence[Command]) -> list[Any]:
         """Sends a pipeline and reads all replies. After an error it sends UNWATCH, or the server would keep watches."""
         inner = self._inner
-        data = pack(commands, inner.encoder)
+        data = pack(commands, inner)
         if inner.health_check_interval:
             await inner.check_health()
         if len(data) <= PIECE_BYTES:

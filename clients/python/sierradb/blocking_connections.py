@@ -41,6 +41,7 @@ class DeadlineSocket:
 
     def __init__(self, inner: socket.socket, until: float) -> None:
         self._inner, self.until = inner, until
+        self._is_plain_file = os.name == "posix" and type(inner) is socket.socket
         self.fileno, self.gettimeout, self.settimeout = inner.fileno, inner.gettimeout, inner.settimeout
 
     def __getattr__(self, name: str) -> Any:
@@ -55,11 +56,18 @@ class DeadlineSocket:
         return self._limited().recv_into(*arguments)
 
     def sendall(self, data: bytes) -> None:
-        """Sends all bytes before the deadline. The socket's timeout holds for each piece."""
-        if len(data) <= PIECE_BYTES:
-            self._limited().sendall(data)
-        else:
-            for piece in pieces_of(data):
+        """Sends all bytes before the deadline. The socket's timeout holds for each piece.
+
+        A socket with a timeout polls before each send, and each system call passes the interpreter to another thread.
+        The kernel nearly always has room for a request, so a plain write is tried first."""
+        inner, sent = self._limited(), 0
+        if self._is_plain_file and len(data) <= PIECE_BYTES:
+            try:
+                sent = os.write(inner.fileno(), data)
+            except BlockingIOError:
+                sent = 0
+        if sent < len(data):
+            for piece in pieces_of(data[sent:]):
                 self._limited().sendall(piece)
 
     def _limited(self) -> socket.socket:
@@ -205,7 +213,7 @@ def connect(send: Send) -> Any:
 
 def exchange(connection: Any, commands: Sequence[Command]) -> list[Any]:
     """Sends a pipeline and reads all replies. After an error it sends UNWATCH, or the server would keep the watches."""
-    connection.send_packed_command([pack(commands, connection.encoder)])
+    connection.send_packed_command([pack(commands, connection)])
     replies, has_failed = [], False
     for _ in commands:
         try:

@@ -17,7 +17,7 @@ from .addresses import Node
 from .effects import Operation
 from .keys import hashed_part
 from .nodes import Nodes
-from .queues import KeyShare, Queues, Seat, Share
+from .queues import Queues, Seat, Share
 
 # A request whose tries have no deadline waits at least this long for a connection.
 QUEUE_S_MIN = 5.0
@@ -117,9 +117,8 @@ class Places:
 
     def _shares_of(self, node: Node, streams: Sequence[str]) -> list[tuple[Hashable, float]]:
         """Returns the keys of a request's queues, each with its share. Their fixed order rules out a deadlock."""
-        shares: list[tuple[Hashable, float]] = [
-            (KeyShare(node, hash_tag), KEY_SHARE) for hash_tag in sorted(set(map(hashed_part, streams)))
-        ]
+        hash_tags = sorted({hashed_part(name) if "{" in name else name for name in streams})
+        shares: list[tuple[Hashable, float]] = [((node, hash_tag), KEY_SHARE) for hash_tag in hash_tags]
         if self._nodes.buckets > 1:
             shares.append((Share(node, self._nodes.bucket_of(streams)), BUCKET_SHARE))
         return shares

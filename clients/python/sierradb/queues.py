@@ -25,13 +25,6 @@ class Share(NamedTuple):
     bucket: int | None
 
 
-class KeyShare(NamedTuple):
-    """The key of the queue for one partition key's share of a node's connections."""
-
-    node: Node
-    hash_tag: str
-
-
 # Queues with these types of key are few, and are kept while they are empty. All others are dropped then.
 LASTING = Node, Share
 

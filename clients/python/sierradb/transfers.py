@@ -4,13 +4,20 @@ Silence is the time since a byte last arrived, or since the network last took a 
 take megabytes at once, and their slow way to the node would look like silence. So it is told to keep only one piece."""
 
 import contextlib
+import importlib
 import math
 import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from .effects import Command, Send
 
+try:
+    PACK_COMMAND: Callable[[tuple[Any, ...]], bytes] | None = importlib.import_module("hiredis").pack_command
+except (ImportError, AttributeError):
+    PACK_COMMAND = None
+
+PLAIN_TYPES = frozenset((str, bytes, int))
 PIECE_BYTES = 32 << 10
 TIMEOUTS = "socket_connect_timeout", "socket_timeout"
 # A read must see every earlier append, also one that went through another node.
@@ -23,24 +30,20 @@ def limit_unsent(sock: Any) -> None:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, PIECE_BYTES)
 
 
-def pack(commands: Sequence[Command], encoder: Any) -> bytes:
-    """Returns the bytes that redis-py would send. Its own packing takes a quarter of a short request's CPU time.
+def pack(commands: Sequence[Command], connection: Any) -> bytes:
+    """Returns the bytes that redis-py's connection would send.
 
-    Its `encoder` gets only the words of rare types, and refuses those that are wrong."""
-    encoding, errors, parts = encoder.encoding, encoder.encoding_errors, []
-    for command in commands:
-        name = encoder.encode(command[0])
-        words = (*name.split(), *command[1:]) if isinstance(name, bytes) else command  # as in "CLIENT LIST"
-        parts.append(b"*%d\r\n" % len(words))
-        for word in words:
-            if type(word) is str:
-                data = word.encode(encoding, errors)
-            elif type(word) is bytes:
-                data = word
-            else:
-                data = b"%d" % word if type(word) is int else bytes(encoder.encode(word))
-            parts.append(b"$%d\r\n%b\r\n" % (len(data), data))
-    return b"".join(parts)
+    It converts each word in Python, which takes a quarter of a short request's CPU time. So a command that needs no
+    conversion goes straight to hiredis, if that is installed."""
+    if PACK_COMMAND and len(commands) == 1 and connection.encoder.encoding == "utf-8":
+        words = tuple(commands[0])
+        name = words[0]
+        if PLAIN_TYPES.issuperset(map(type, words)) and isinstance(name, str) and name.isalpha():
+            try:
+                return PACK_COMMAND(words)
+            except UnicodeError:  # a name has bytes that aren't UTF-8
+                pass
+    return b"".join(connection.pack_commands(commands))
 
 
 def pieces_of(data: bytes) -> Iterator[memoryview]:

@@ -45,10 +45,10 @@ class Link(Listener):
     Once a connection has sent the bytes of `locked`, it gets no reply until `unlock`. Its further requests still reach
     the node, as they do behind a command that waits for a lock."""
 
-    def __init__(self, target, bytes_per_s=None):
-        self.target, self.bytes_per_s = target, bytes_per_s
+    def __init__(self, target, place=()):
+        self.target, self.bytes_per_s = target, None
         self.locked, self.waiting, self.unlocked = None, set(), threading.Event()
-        super().__init__()
+        super().__init__(*place)
 
     def unlock(self):
         self.unlocked.set()
