@@ -153,9 +153,11 @@ PLANTED = {
         "any length": ("1 : LENGTH_MAX", "1 : Infinity"),
     },
     "java": {
-        "a number without digits": ("sum <= (isNegative ? -1 : 0)", "sum <= 99"),
-        "an overflow": (" && sum >= Long.MIN_VALUE / 10", ""),
+        "a number without digits": ("count == 1 ||", "count <= 1 ||"),
+        "an overflow": ("require(number < 0 == (first == '-'));", ""),
         "any end of a string": ("readByte() == '\\r' && readByte() == '\\n'", "readByte() == '\\r' && readByte() != 0"),
+        "any number of digits": (" && ++count <= DIGITS_MAX", " && ++count > 0"),
+        "a string beyond the buffer": ("length <= end - next", "length <= end - next + 1"),
         "a split in a string": ("done += count;", "done = bytes.length;"),
         "any depth": ("require(depth < DEPTH_MAX);", ""),
         "an announced length is allocated": ("Math.min(length, LINE_BYTES_MAX)", "length"),

@@ -20,6 +20,7 @@ import java.util.List;
 final class Resp {
   private static final int BUFFER_BYTES = 16 << 10;
   private static final int LENGTH_BYTES_MAX = "$2147483647\r\n\r\n".length();
+  private static final int DIGITS_MAX = "9223372036854775808".length();
   private static final int DEPTH_MAX = 32;
   private static final int LINE_BYTES_MAX = 1 << 20;
   // No string or array of a node is longer. This is also the limit of Redis.
@@ -124,11 +125,24 @@ final class Resp {
     return items;
   }
 
-  /** The array grows as its bytes arrive, so a wrong length allocates little. */
   private Object readString(int length) throws IOException {
     if (length < 0) {
       return null;
     }
+    byte[] bytes = length <= end - next ? takeReceived(length) : awaitBytes(length);
+    require(readByte() == '\r' && readByte() == '\n');
+    return bytes;
+  }
+
+  private byte[] takeReceived(int length) {
+    var bytes = new byte[length];
+    System.arraycopy(received, next, bytes, 0, length);
+    next += length;
+    return bytes;
+  }
+
+  /** The array grows as its bytes arrive, so a wrong length allocates little. */
+  private byte[] awaitBytes(int length) throws IOException {
     var bytes = new byte[Math.min(length, LINE_BYTES_MAX)];
     for (int done = 0; done < length; ) {
       if (done == bytes.length) {
@@ -140,7 +154,6 @@ final class Resp {
       next += count;
       done += count;
     }
-    require(readByte() == '\r' && readByte() == '\n');
     return bytes;
   }
 
@@ -150,21 +163,24 @@ final class Resp {
     return (int) length;
   }
 
-  /**
-   * A number has at least one digit, and only 0 itself begins with a zero. The sum is kept
-   * negative, where a long reaches further, so an overflow in the last digit makes it positive.
-   */
+  /** The allowed digits stay below 2^64, so an overflow always gives the wrong sign. */
   private long readNumber() throws IOException {
     byte first = readByte();
-    boolean isNegative = first == '-';
-    long sum = '0' - (isNegative ? readByte() : first);
-    require(sum >= -9 && sum <= (isNegative ? -1 : 0));
-    for (byte digit = readByte(); digit != '\r'; digit = readByte()) {
-      require(digit >= '0' && digit <= '9' && sum < 0 && sum >= Long.MIN_VALUE / 10);
-      sum = 10 * sum - (digit - '0');
+    long number = first == '-' ? -readDigits(readByte()) : readDigits(first);
+    require(number < 0 == (first == '-'));
+    return number;
+  }
+
+  /** A number has at least one digit, and only 0 itself begins with a zero. */
+  private long readDigits(byte first) throws IOException {
+    long size = 0;
+    int count = 0;
+    for (byte digit = first; digit != '\r'; digit = readByte()) {
+      require(digit >= '0' && digit <= '9' && ++count <= DIGITS_MAX);
+      size = 10 * size + digit - '0';
     }
-    require(readByte() == '\n' && sum <= 0 && (isNegative || sum != Long.MIN_VALUE));
-    return isNegative ? sum : -sum;
+    require(readByte() == '\n' && (count == 1 || first > '0'));
+    return size;
   }
 
   private byte[] readLine() throws IOException {
