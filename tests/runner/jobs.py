@@ -139,6 +139,8 @@ def libraries() -> list[Step]:
         steps.library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'"),
         steps.library_tests(RELEASE, "libraries-together", "tests/libraries --ignore tests/libraries/conformance"),
         steps.released_programs(RELEASE),
+        on(RELEASE, "libraries-judges", SCENARIOS, "tests/upgrade/run judges --port {port}",
+           needs=tuple(f"build-{language}" for language in LANGUAGES)),
         steps.web_lint(),
     ]
 

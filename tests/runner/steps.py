@@ -68,6 +68,7 @@ def libraries() -> list[Step]:
         *preparations(ASAN),
         library_tests(ASAN, "libraries-node", "conformance -m 'not slow'"),
         *library_builds(ASAN),
+        library_tests(ASAN, "libraries-parsers", "tests/libraries/test_parsers.py -m 'not slow'"),
         released_programs(ASAN, "--quick"),
         web_lint(),
     ]

@@ -20,7 +20,7 @@ def find_loss(given: Any, back: Any, path: str, to_plain: Callable[[Any], Any], 
     `dumped` is the JSON that the application's own `dump` has made of `given`. A single value that is in there may come
     back changed, as a rounded time does.
     """
-    if given == back:
+    if is_equal(given, back):
         return None
     ours, theirs = dict(parts_of(given, to_plain)), dict(parts_of(back, to_plain))
     if not ours:
@@ -37,6 +37,14 @@ def find_loss(given: Any, back: Any, path: str, to_plain: Callable[[Any], Any], 
     # All parts are kept. It is still a loss if a dataclass comes back as another one, such as its base class.
     is_other_class = dataclasses.is_dataclass(back) and not isinstance(given, Mapping) and type(back) is not type(given)
     return path if is_other_class else None
+
+
+def is_equal(given: Any, back: Any) -> bool:
+    """A comparison that has no answer counts as a difference. That of two NumPy arrays raises ValueError."""
+    try:
+        return bool(given == back)
+    except (TypeError, ValueError):
+        return False
 
 
 def parts_of(value: Any, to_plain: Callable[[Any], Any]) -> Iterator[tuple[str, Any]]:

@@ -67,3 +67,12 @@ def test_without_the_check_any_schema_version_in_the_metadata_is_taken():
     assert codec.encode("s", paid, metadata=stated).metadata == stated
     codec.upcaster(Paid, 1)(lambda old: old)
     assert codec.encode("s", paid, metadata=stated).metadata == {"schema_version": 2}
+
+
+def test_a_value_needs_no_working_comparison():
+    class Vector(list):
+        def __eq__(self, other):
+            raise ValueError("the truth value of an array is ambiguous")
+
+    codec = Codec(Paid, dump=dump, load=lambda kind, plain: kind(NOW, Vector(map(Decimal, plain["amounts"]))))
+    assert codec.encode("s", Paid(NOW, Vector([Decimal("1.50")]))).payload["amounts"] == ["1.50"]

@@ -159,7 +159,7 @@ public final class JsonCodec<E> implements Codec<E> {
     E event = json.readIfKnown(bytes, schema.kind());
     if (event == null) {
       event = json.read(bytes, schema.kind());
-      Renamings.find(payload.type(), json.readPlain(bytes), json.readPlain(json.write(event)))
+      findRenaming(payload.type(), bytes, event)
           .ifPresent(found -> doubt(found + ": add an upcaster, or @JsonIgnoreProperties"));
     }
     return Optional.of(event);
@@ -186,6 +186,17 @@ public final class JsonCodec<E> implements Codec<E> {
 
   JsonCodec<E> withJsonUpcaster(Class<? extends E> kind, int from, UnaryOperator<byte[]> upcaster) {
     return with(schemaOf(kind).withUpcaster(from, upcaster));
+  }
+
+  /** A reader needn't be able to write its events: a getter may throw for an absent field. */
+  private Optional<String> findRenaming(String type, byte[] bytes, E event) {
+    try {
+      return Renamings.find(type, json.readPlain(bytes), json.readPlain(json.write(event)));
+    } catch (RuntimeException e) {
+      return Optional.of(
+          "%s has an unknown field, and its %s can't be written to look for a renamed one"
+              .formatted(type, type + json.problemOf(e).path()));
+    }
   }
 
   private void check(RoundTrip trip, String type, E event, byte[] bytes) {

@@ -1,6 +1,8 @@
 package io.sierradb.suite;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -16,6 +18,7 @@ import io.sierradb.Codec;
 import io.sierradb.Fixture;
 import io.sierradb.Metadata;
 import io.sierradb.NewEvent;
+import io.sierradb.Payload;
 import io.sierradb.jackson.JacksonCodec;
 import io.sierradb.jackson.JsonCodec;
 import io.sierradb.suite.CodecTest.Money;
@@ -83,6 +86,12 @@ final class ConversionsTest {
   record Registered(@JsonProperty(access = JsonProperty.Access.WRITE_ONLY) String password)
       implements Shop {}
 
+  record Noted(String text) implements Shop {
+    public boolean isLong() {
+      return text.length() > 100;
+    }
+  }
+
   record Filled(Basket basket) implements Shop {}
 
   record Packed(Parcel parcel) implements Shop {}
@@ -141,8 +150,16 @@ final class ConversionsTest {
     parcel.label = new Label();
     parcel.label.parcel = parcel;
     for (Codec<Shop> codec : List.of(CODEC, JsonCodec.of(Shop.class))) {
-      assertEquals("{\"parcel\":{\"label\":{}}}", codec.encode(new Packed(parcel)).text());
+      var back = (Packed) codec.decode(codec.encode(new Packed(parcel))).orElseThrow();
+      assertSame(back.parcel(), back.parcel().label.parcel);
     }
+  }
+
+  @Test
+  void readsAnEventThatItCouldNotWrite() {
+    var payload = new Payload("Noted", "{\"author\":\"ann\"}".getBytes(UTF_8));
+    assertEquals(new Noted(null), CODEC.decode(payload).orElseThrow());
+    assertThrows(IllegalStateException.class, () -> JsonCodec.of(Shop.class).decode(payload));
   }
 
   @Test
