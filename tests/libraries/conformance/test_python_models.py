@@ -104,7 +104,7 @@ def in_asyncio(store):
     async def main(function):
         client = AsyncClient(*store.urls(), timeout=DEADLINE_S)
         try:
-            await function(client)
+            await asyncio.wait_for(function(client), DEADLINE_S)
         finally:
             await client.shutdown(0)
 
