@@ -55,6 +55,7 @@ class Host:
         self.address, self.options = address, options
         self.name: str = options["host"]
         self.nodes = [Node(self)]
+        self._known: dict[str, Node] = {}  # an address that comes back is the same node, which a request has tried
         self._lookup: Future[None] = Future()
         self._pid, self._expires_at = 0, 0.0
 
@@ -86,7 +87,7 @@ class Host:
         except (OSError, UnicodeError, IndexError) as error:
             lookup.set_exception(OSError(f"can't look up {self.name}: {error}"))
         else:
-            known = {node.ip: node for node in self.nodes}
-            self.nodes = [known.get(ip) or Node(self, ip) for ip in found]
+            self._known |= {node.ip: node for node in self.nodes}
+            self.nodes = [self._known.get(ip) or Node(self, ip) for ip in found]
             self._expires_at = time.monotonic() + RESULT_S
             lookup.set_result(None)

@@ -13,7 +13,7 @@ import threading
 import pytest
 import redis
 from links import Link
-from sierradb import AsyncClient, Client, NewEvent
+from sierradb import AsyncClient, Client, NewEvent, UnavailableError
 from sierradb.blocking_connections import DeadlineSocket
 from sierradb.nodes import ASK_S, Nodes
 from sierradb.places import Places
@@ -91,6 +91,21 @@ def test_an_address_that_its_name_has_lost_gets_no_new_connection(store, monkeyp
         addresses[0], before = "127.0.0.1", len(old.sockets)
         assert db.append(NewEvent(name, "E")) == [1]
         assert before == len(old.sockets) > 0 and new.sockets
+
+
+def test_a_name_whose_addresses_take_turns_is_not_tried_forever(monkeypatch):
+    """Each lookup finds another of two addresses, and nothing listens at either."""
+    look_up, addresses = socket.getaddrinfo, iter(["127.0.0.21", "127.0.0.22"] * 10)
+    monkeypatch.setattr("sierradb.addresses.RESULT_S", 0)
+    monkeypatch.setattr(socket, "getaddrinfo", lambda host, *more, **options:
+                        look_up(next(addresses, "") if host == "moving.test" else host, *more, **options))
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.21", 0))
+        db = Client(f"redis://moving.test:{unused.getsockname()[1]}", timeout=0, routes=False)
+        for call in db.ping, lambda: db.append(NewEvent("a", "E")):
+            with pytest.raises(UnavailableError):
+                call()
+    assert len(list(addresses)) > 10
 
 
 def table_of(index, leader_host):
