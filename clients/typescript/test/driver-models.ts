@@ -60,8 +60,10 @@ function define(db: sierradb.Client, [handle, name, [kind, address]]: Json, opti
 async function connect(kind: string, address: string): Promise<Sql> {
   if (kind === "sqlite") return new (require("libsql") as typeof import("libsql"))(address, { timeout: 5000 });
   const client = new (require("pg") as typeof import("pg")).Client(address);
-  await client.connect();
-  return client;
+  // The server may end the session in the packet that opens it, before the library has the client and can listen.
+  const ignore = () => {};
+  await client.on("error", ignore).connect();
+  return client.off("error", ignore);
 }
 
 async function take(sql: Sql, steps: Json[], event?: sierradb.RecordedEvent): Promise<void> {
