@@ -39,11 +39,33 @@ class Difference(NamedTuple):
     reason: str
 
 
+SNAPSHOTS_ARE_A_CACHE = "A state that a snapshot can't hold is logged, and no longer fails its command."
 DIFFERENCES = [
     Difference("0.5.0 0.6.0", "test_library_commits.py",
                'sorted(snapshot.meta) == VECTORS["snapshot"]["metadata"]',
                'set(snapshot.meta) >= set(VECTORS["snapshot"]["metadata"])',
                "A snapshot's metadata has further fields, such as `fold`, which keeps two folds apart."),
+    Difference("0.5.0 0.6.0", "test_python.py",
+               '(lambda: db.decide(lambda view: view.fold(name, 0, lambda *_: Decimal(1), Snapshots(int, 1))), '
+               'TypeError,\n         "check its state_type"),',
+               "",
+               SNAPSHOTS_ARE_A_CACHE),
+    Difference("0.5.0 0.6.0", "client.test.ts",
+               '[() => db.decide(async (view) => void (await view.fold("mistakes", dates))), /dump and load/],',
+               "",
+               SNAPSHOTS_ARE_A_CACHE),
+    Difference("0.5.0 0.6.0", "ClientTest.java",
+               '"a record",\n        () ->\n            db.decide(',
+               '"a record", () -> new Fixture<>(CODEC).given(event).when(',
+               SNAPSHOTS_ARE_A_CACHE),
+    Difference("0.6.0", "test_python_older.py",
+               '"~folded-*" in message',
+               '"~folded-NAME" in message',
+               "A warning no longer recommends the pattern that opens the snapshots of all streams."),
+    Difference("0.6.0", "test_library_connections.py",
+               'library.args[0].name in ("blocking", "java")',
+               'library.args[0].name != "typescript"',
+               "asyncio no longer pipelines concurrent calls, among which a locked stream held up the others."),
 ]
 
 TAKEN = ["adapters", "clients", "common/err.def", "docs", "examples", "tests", ":!tests/upgrade", ":!tests/fuzz"]
@@ -84,7 +106,7 @@ class Checkout:
         }
         done = subprocess.run(command, cwd=self.folder / place, env=os.environ | usual | variables, text=True,
                               capture_output=True, timeout=RUN_DEADLINE_S, check=False)
-        said = (done.stdout + done.stderr)[-OUTPUT_CHARS_MAX:]
+        said = done.stderr[-OUTPUT_CHARS_MAX:] + done.stdout[-OUTPUT_CHARS_MAX:]
         assert done.returncode == 0, f"{Path(command[0]).name} has failed:\n{said}"
         return done.stdout
 
