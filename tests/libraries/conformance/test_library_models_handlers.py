@@ -102,17 +102,20 @@ def test_only_an_event_can_be_skipped(define, sql, writer, name, handler):
 @slow
 @pytest.mark.parametrize("how", ["fails", "is killed"])
 def test_a_handler_that_commits_tears_the_model(define, sql, spawn, writer, name, how):
-    """Half a batch is in the tables, so no instance may go on before a reset. (Scenario M3.)"""
+    """Half a batch is in the tables, so no instance may go on before a reset. The events come after `setup`, in which
+    H2 commits too. (Scenario M3.)"""
     model = define(sql)
-    position = add(writer, f"{name}-a", 0, 1, 2)
     if how == "fails":
         instance = model.start(at(1, COMMIT, THROW))
-        model.wait_until("torn")
-        instance.deploy()
     else:
         killed = define(sql, spawn())
         killed.start(lambda call: None if call.is_at(2) else at(1, COMMIT)(call))
-        model.wait_until("torn")
+    model.wait_for(add(writer, f"{name}x-a", "unread"))
+    position = add(writer, f"{name}-a", 0, 1, 2)
+    model.wait_until("torn")
+    if how == "fails":
+        instance.deploy()
+    else:
         killed.db.driver.end()
     model.start()
     assert model.status_at_timeout(position, 0.5).state == "torn" and model.column() == ["0", "1"]
