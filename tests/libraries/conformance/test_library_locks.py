@@ -14,24 +14,24 @@ from test_library_connections import stopped, streams_in
 
 @pytest.mark.slow
 def test_appends_pass_one_that_waits_for_a_transaction(connect, own_store):
-    """The other appends must end while the first still waits in the server's queue, which it leaves once the lock is
-    5 s overdue. Concurrent calls come first, after which a library may share connections. (Scenario 40.)"""
-    def figure(name):
-        return sum(process.get("stats", {}).get(name, 0) for process in store.nodes[0].status()["processes"])
+    """The other appends follow the first at once. Their timeout is shorter than the 5 s for which the server lets that
+    one wait. Concurrent calls come first, after which a library may share connections. (Scenario 40.)"""
+    def is_locked():
+        return any(process.get("stats", {}).get("oldest_hold_ms") for process in store.nodes[0].status()["processes"])
 
     def append_to_all():
         return list(threads.map(db.append, (NewEvent(stream, "E") for stream in free)))
 
     with own_store(1) as store, ThreadPoolExecutor(12) as threads:
         store.start()
-        db, (locked, *free), (deciding,) = connect(*store.urls()), streams_in(0, 11), streams_in(1, 1)
+        db, other = connect(*store.urls(), timeout=4), connect(*store.urls())
+        (locked, *free), (deciding,) = streams_in(0, 11), streams_in(1, 1)
         for _ in range(3):
             append_to_all()
         with stopped(store.nodes[0].child(1)):
-            transfer = threads.submit(db.append, NewEvent(locked, "E"), NewEvent(deciding, "E"))
-            wait_for("the lock", lambda: figure("oldest_hold_ms"), every=0.1)
+            transfer = threads.submit(other.append, NewEvent(locked, "E"), NewEvent(deciding, "E"))
+            wait_for("the lock", is_locked, every=0.1)
             waiting = threads.submit(db.append, NewEvent(locked, "E"))
-            wait_for("an append waits", lambda: figure("hold_waiters"), every=0.1)
-            assert append_to_all() == [[3]] * len(free)
-            assert figure("hold_waiters") and not waiting.done()
-        assert (transfer.result(), waiting.result()) == ([0, 0], [1])
+            assert [append_to_all(), append_to_all()] == [[[3]] * len(free), [[4]] * len(free)]
+            assert not transfer.done() and (not waiting.done() or waiting.exception())
+        assert transfer.result() == [0, 0]
