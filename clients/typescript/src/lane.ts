@@ -1,8 +1,8 @@
 // Implements a lane: a pipelined connection that the reads or the commits of one bucket (shard) share.
 //
 // Each call sends one command, and the replies come in order. So a command that waits, as for a locked stream, or whose
-// reply is long, holds up all replies behind it. The lane has then stalled: the oldest call keeps waiting, and the others
-// are rejected as HeldUp, for the session to send them again on connections of their own.
+// reply is long, holds up all replies behind it. The lane has then stalled: the oldest call keeps waiting, and the
+// others are rejected as HeldUp, for the session to send them again on connections of their own.
 //
 // A call that is held up, times out or is aborted leaves `#calls` at once, but its command stays unanswered until its
 // reply has come and been dropped.

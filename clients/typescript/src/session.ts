@@ -7,8 +7,8 @@
 //
 // For each try, the router chooses a node, and a Place gets a slot among that node's connections or joins a lane, a
 // pipelined connection that calls share. A try that is held up in its lane is in doubt like any without a reply, but is
-// repeated at once, on a connection of its own. WRONGVER, a failed condition, becomes a ConflictError. The loops are the
-// client's running workers, projections and subscriptions.
+// repeated at once, on a connection of its own. WRONGVER, a failed condition, becomes a ConflictError. The loops are
+// the client's running workers, projections and subscriptions.
 
 import { inspect } from "node:util";
 import { atLeast } from "./checks.js";

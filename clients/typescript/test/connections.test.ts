@@ -155,7 +155,7 @@ describe("the connections", () => {
     deepEqual(errors, []);
   });
 
-  /** Returns the URL of a relay that keeps a connection's replies back once a request has named the stream `slow…`. */
+  /** Starts a relay that keeps a connection's replies back once a request has named the stream `slow…`. */
   async function holdingRelay(): Promise<{ url: string; server: Server; release(): void }> {
     const held: [Socket, Socket][] = [];
     const server = createServer((near) => {
