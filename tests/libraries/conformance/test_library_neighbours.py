@@ -113,15 +113,16 @@ def test_a_name_s_closed_address_hides_no_rejected_certificate(with_names, own_s
             assert caught.value.code == "TLS"
 
 
-def test_a_node_that_is_cut_off_behind_a_balancer_is_left(connect, link, name):
+@pytest.mark.parametrize("count", [1, 10])
+def test_a_node_that_is_cut_off_behind_a_balancer_is_left(connect, link, name, count):
     """The balancer leads only new connections to the sound node. (Scenario 38.)"""
     with FailingNode("READONLY no quorum") as cut_off, ThreadPoolExecutor(10) as threads:
         sound, link.target = link.target, cut_off.place
         db = connect(link.url, routes=False)
-        calls = [threads.submit(db.append, NewEvent(name, "E")) for _ in range(10)]
-        wait_for("they are refused", lambda: cut_off.refused.count(b"ECOMMIT") >= 10)
+        calls = [threads.submit(db.append, NewEvent(name, "E")) for _ in range(count)]
+        wait_for("they are refused", lambda: cut_off.refused.count(b"ECOMMIT") >= count)
         link.target = sound
-        assert sorted(call.result() for call in calls) == [[version] for version in range(10)]
+        assert sorted(call.result() for call in calls) == [[version] for version in range(count)]
 
 
 @pytest.mark.parametrize("direction", ["request", "reply"])
