@@ -311,6 +311,15 @@ def count_staged(node):
     return sum(each["state"] == "up" and "link" not in each.get("waits_for", "") for each in staged)
 
 
+def errors_until_its_switch(late):
+    """Starts a killed node. Its log may have `supervisor.lost` already, from a child that the kill has reached last."""
+    killed = re.findall(".*event=supervisor.lost.*", late.log_text())
+    late.start(wait=False)
+    wait_for("its switch", lambda: len(report_of(late).get("buckets", [])) == 2)
+    waited(late)
+    return [line for line in re.findall(".*level=error.*", late.log_text()) if line not in killed]
+
+
 def test_a_node_that_misses_the_switch_is_unreachable_and_follows_without_an_error(make, gate):
     """Its supervisor is frozen, so its netd and its staged replicas still take part in the switch."""
     nodes = make(3, build=gate.build)
@@ -326,10 +335,7 @@ def test_a_node_that_misses_the_switch_is_unreachable_and_follows_without_an_err
     assert meta_of(late)["bucket"]["count"] == 1
     wait_for("its absence", lambda: any("is unreachable for" in line for line in report_of(nodes[0])["problems"]))
     assert "never seen" not in cli(nodes[0], "cluster", "status").stdout
-    late.start(wait=False)
-    wait_for("its switch", lambda: len(report_of(late).get("buckets", [])) == 2)
-    waited(late)
-    assert not re.findall(".*level=error.*", late.log_text())
+    assert not errors_until_its_switch(late)
 
 
 def test_a_replacement_that_learns_of_the_switch_late_logs_no_error(make):
@@ -338,10 +344,7 @@ def test_a_replacement_that_learns_of_the_switch_late_logs_no_error(make):
     late = nodes[2]
     late.kill()
     shutil.rmtree(late.dir)
-    late.start(wait=False)
-    wait_for("its switch", lambda: len(report_of(late).get("buckets", [])) == 2)
-    waited(late)
-    assert not re.findall(".*level=error.*", late.log_text())
+    assert not errors_until_its_switch(late)
 
 
 @needs_strace
