@@ -220,10 +220,17 @@ static bool checkpoint_plausible(const struct checkpoint *checkpoint)
 
 enum err wal_footer_read(struct wal_reader *reader, uint32_t base, struct wal_front *front)
 {
-    const uint8_t *bytes = NULL;
     if (reader->size < front->header.data_start + sizeof front->footer)
         return ERR_OK;
-    uint64_t where = reader->size - sizeof front->footer;
+    return wal_footer_read_at(reader, base, reader->size - sizeof front->footer, front);
+}
+
+enum err wal_footer_read_at(struct wal_reader *reader, uint32_t base, uint64_t where,
+                            struct wal_front *front)
+{
+    const uint8_t *bytes = NULL;
+    if (reader->size < where + sizeof front->footer)
+        return ERR_OK;
     enum err err = wal_reader_get(reader, where, sizeof front->footer, &bytes);
     if (err != ERR_OK)
         return err;
@@ -430,6 +437,8 @@ enum err wal_footer_write(struct disk *disk, struct file *file, uint32_t base,
     footer->crc =
         wal_crc_struct(base, where, footer, sizeof *footer, offsetof(struct segment_footer, crc));
     enum err err = disk->ops->pwrite(disk, file, where, footer, sizeof *footer);
+    if (err == ERR_OK)
+        err = disk->ops->sync(disk, file);
     if (err == ERR_OK)
         err = disk->ops->truncate(disk, file, where + sizeof *footer);
     return err == ERR_OK ? disk->ops->sync(disk, file) : err;

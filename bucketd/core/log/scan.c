@@ -13,6 +13,7 @@ struct wal_behind {
     uint64_t next;          /* where the next whole mark is, 0: nowhere */
     struct batch_mark last; /* the last whole mark from the bad place on; number 0: none */
     uint64_t nonzero_end;   /* behind the last byte that isn't zero; else the bad place */
+    bool is_footer;         /* the bad place is an intact footer, though not at the file's end */
 };
 
 static const char batch_number[] = "batch number";
@@ -191,8 +192,9 @@ static const char *find_shortfall(const struct wal_pass *pass, uint64_t offset,
      * one, from another copy of segments/newest. */
     if (behind->nonzero_end <= expected->stopped_at)
         return NULL;
-    /* Sealing has shortened the file, and its footer is torn. */
-    if (size == offset + sizeof(struct segment_footer) && behind->last.number == 0)
+    /* Sealing has shortened the file in part, or wholly with a torn footer, as in version 0.6.0. */
+    if ((behind->is_footer || size == offset + sizeof(struct segment_footer)) &&
+        behind->last.number == 0)
         return NULL;
     if (size < expected->allocated)
         return WAL_END_UNREACHED;
@@ -536,5 +538,10 @@ static enum err look_behind(struct wal_pass *pass, uint64_t bad, struct wal_behi
             }
         }
     }
-    return ERR_OK;
+    struct wal_front front = {0};
+    const enum err err = ret->nonzero_end > bad && ret->next == 0
+                             ? wal_footer_read_at(pass->reader, pass->base, bad, &front)
+                             : ERR_OK;
+    ret->is_footer = front.sealed;
+    return err;
 }

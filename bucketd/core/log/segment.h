@@ -107,6 +107,9 @@ static inline bool wal_front_unknown(const struct wal_front *front)
 }
 enum err wal_footer_read(struct wal_reader *reader, uint32_t base,
                          struct wal_front *front) MUST_CHECK;
+/* The same for a footer that begins at `where`, whatever follows it. */
+enum err wal_footer_read_at(struct wal_reader *reader, uint32_t base, uint64_t where,
+                            struct wal_front *front) MUST_CHECK;
 
 /* What a header of this configuration looks like, without its CRC. */
 struct segment_header wal_header_make(const struct wal_config *config, uint64_t segment,
@@ -130,7 +133,8 @@ enum err wal_checkpoint_write(struct disk *disk, struct file *file, uint32_t bas
 /* Writes header and both copies; not synced. */
 enum err wal_front_write(struct disk *disk, struct file *file, uint32_t base,
                          struct segment_header *header, struct buf *checkpoint) MUST_CHECK;
-/* Writes it, cuts the file behind it, syncs. */
+/* Writes it, and cuts the file behind it, durably. A power cut may leave that cut half done, so the
+ * footer is synced first: it then shows that the missing space held nothing. */
 enum err wal_footer_write(struct disk *disk, struct file *file, uint32_t base,
                           struct segment_footer *footer) MUST_CHECK;
 /* Gives data.new its name, durably. */

@@ -529,6 +529,53 @@ START_TEST(no_crash_leaves_a_file_that_falls_short_of_its_records)
 }
 END_TEST
 
+/* A disk that keeps what a power cut leaves at the moment when a file is about to be shortened. */
+struct sealing {
+    struct disk_ops ops; /* must be the first member */
+    const struct disk_ops *inner;
+    struct mem_disk *mem, *left;
+    uint64_t size;
+};
+
+static enum err truncate_watched(struct disk *disk, struct file *file, uint64_t size)
+{
+    struct sealing *sealing = (struct sealing *)disk->ops;
+    ck_assert_ptr_null(sealing->left);
+    sealing->left = mem_disk_crash(sealing->mem, 0);
+    sealing->size = size;
+    return sealing->inner->truncate(disk, file, size);
+}
+
+/* A file system may shorten a file in several steps, each of which is durable. */
+START_TEST(a_power_cut_may_leave_any_length_while_a_segment_is_sealed)
+{
+    struct image image;
+    image_make(&image, ENDING_KILLED, 1);
+    struct run *run = image.run;
+    const struct disk_ops *inner = run->mem->disk.ops;
+    struct sealing sealing = {.ops = *inner, .inner = inner, .mem = run->mem};
+    sealing.ops.truncate = truncate_watched;
+    run->mem->disk.ops = &sealing.ops;
+    uint64_t last_idx = 0;
+    while (sealing.left == NULL) {
+        last_idx = wal_last_idx(run->wal);
+        ck_assert(run_append(run));
+        run_flush(run);
+    }
+    run->mem->disk.ops = inner;
+    const uint64_t allocated = mem_disk_bytes(sealing.left, image.path)->len;
+    ck_assert_uint_gt(allocated, sealing.size + 1);
+    const uint64_t sizes[] = {sealing.size + 1, (sealing.size + allocated) / 2, allocated - 1};
+    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
+        run_move(run, mem_disk_copy(sealing.left));
+        mem_disk_resize(run->mem, image.path, sizes[i]);
+        expect_intact(run, last_idx);
+    }
+    mem_disk_free(sealing.left);
+    image_release(&image);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tests = tcase_create("wal_end");
@@ -551,6 +598,7 @@ int main(void)
     tcase_add_test(tests, a_long_outdated_record_hides_no_loss);
     tcase_add_test(tests, records_from_before_a_downgrade_do_not_count);
     tcase_add_test(tests, an_older_record_raises_no_alarm_and_its_stop_hides_no_cut);
+    tcase_add_test(tests, a_power_cut_may_leave_any_length_while_a_segment_is_sealed);
     SLOW(tcase_add_loop_test(tests, no_crash_leaves_a_file_that_falls_short_of_its_records, 0, 2));
     return run_case(tests);
 }
