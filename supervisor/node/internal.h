@@ -168,6 +168,7 @@ struct node {
     uint64_t looked_ms;      /* when an operator last asked for the status; 0: never */
     uint64_t stop_ms;        /* when a stop was last asked for; 0: never */
     uint64_t stop_due_ms;    /* until then a stop waits for archived; 0: none does */
+    uint64_t held_ms;        /* when a reload began to hold signals back; 0: not yet */
     bool reloads;            /* after the stop, the process starts again */
     bool is_started;         /* its processes are; an empty node first asks for the archive */
     struct archive_report archive;

@@ -93,7 +93,6 @@ static _Noreturn void start_again(struct node *node, uint64_t now_ms)
     const char *program = node->reload.has_passed ? node->reload.program : NULL;
     log_info(&node->log, "node.starting_again", "program=\"%s\" stop_ms=%lu",
              program != NULL ? program : LAUNCH_RUNNING_PROGRAM, now_ms - node->stop_ms);
-    life_hold_signals(true);
     if (program != NULL)
         exec_for_reload(node);
     else if (node->reload.is_wanted || node->reload.trial != NULL)
@@ -131,7 +130,15 @@ uint64_t life_turn(struct node *node, uint64_t now_ms)
         helpers_ended &= helper_has_ended(node->helpers[i]);
     }
     const bool is_late = now_ms - node->stop_ms > node->config->supervisor.stop_timeout_ms;
-    if (node->supervisor.stopping == STOP_DONE && (helpers_ended || is_late))
-        end(node, now_ms);
-    return UINT64_MAX;
+    if (node->supervisor.stopping != STOP_DONE || !(helpers_ended || is_late))
+        return UINT64_MAX;
+    /* A signal that is held back outlasts the exec. One that was caught before is seen only in the
+     * loop's next iteration, so that must come first. */
+    if (node->reloads && node->held_ms == 0) {
+        life_hold_signals(true);
+        node->held_ms = now_ms;
+    }
+    if (now_ms == node->held_ms)
+        return now_ms + 1;
+    end(node, now_ms);
 }

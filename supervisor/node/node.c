@@ -71,7 +71,9 @@ _Noreturn void node_run(struct config *config, const struct launch *launch)
     }
     init_children(node);
     init_supervisor(node);
+    life_hold_signals(true); /* The threads that begin now must take none. */
     start_loop(node);
+    life_hold_signals(false);
     start_processes(node, node_now_ms());
     uv_run(&node->loop, UV_RUN_DEFAULT);
     abort(); /* it ends in end_turn() */
@@ -531,7 +533,6 @@ static void start_loop(struct node *node)
         node->signals[i].data = node;
         ASSERT(uv_signal_start(&node->signals[i], on_signal, numbers[i]) == 0);
     }
-    life_hold_signals(false);
     uv_timer_init(&node->loop, &node->stats_timer);
     node->stats_timer.data = node;
     uv_timer_start(&node->stats_timer, ask_stats, STATS_MS, STATS_MS);
@@ -567,7 +568,7 @@ static void end_turn(void *ctx)
         next_ms = min_u64(next_ms, supervisor_tick(&node->supervisor, now_ms));
     next_ms = min_u64(next_ms, gather_turn(node, now_ms));
     if (node->supervisor.stopping == STOP_DONE) /* it may have got there just now */
-        (void)life_turn(node, now_ms);
+        next_ms = min_u64(next_ms, life_turn(node, now_ms));
     if (next_ms != UINT64_MAX)
         next_ms = next_ms > now_ms ? next_ms - now_ms : 0;
     turns_set_wait(&node->turns, next_ms);

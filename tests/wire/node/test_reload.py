@@ -7,9 +7,11 @@ A node is a supervisor process, which owns the sockets, with netd for clients, a
 webd for the console. `wrapped_build` makes a private copy of the supervisor's program."""
 
 import os
+import re
 import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from support.certificate import Certificate
@@ -226,6 +228,15 @@ def test_a_stop_during_a_reload_ends_the_node(start):
     wait_for("the reload has begun", lambda: "event=node.reloading" in node.log_text(), every=0)
     node.stop()
     assert port_free(node.port)
+
+
+@pytest.mark.slow
+def test_only_the_main_thread_takes_a_stop(start):
+    """A reload holds signals back in that thread, so that they outlast its exec. Another thread would lose them."""
+    node = wait_started(start({"bucket.count": 1}))
+    masks = {int(path.parent.name): int(re.search(r"SigBlk:\s*(\w+)", path.read_text())[1], 16)
+             for path in Path(f"/proc/{node.pid}/task").glob("*/status")}
+    assert len(masks) > 1 and [task for task, mask in masks.items() if not mask >> signal.SIGTERM - 1 & 1] == [node.pid]
 
 
 @pytest.mark.slow
