@@ -5,14 +5,16 @@
 // checkpoint. Nothing else is remembered, so a lost connection, an unanswered COMMIT and a second instance all take the
 // ordinary path. An instance that loses at the fence stands by until the row rests.
 //
-// If a batch fails, shorter ones first commit what lies before the failure. The server ends each page between two of
-// its own transactions. The failure is then recorded in the row, and retried until a fix or `skip` lets it pass.
+// If a batch fails, shorter ones first commit what lies before the failure. If its place is unknown, as when COMMIT
+// fails, the pages are halved until one of the store's transactions is left: the server ends each page between two of
+// them. The failure is then recorded in the row, and retried until a fix or `skip` lets it pass.
 
 import { isAsyncFunction } from "node:util/types";
 import { RefusedError, RestoredError } from "./errors.js";
 import type { RecordedEvent } from "./events.js";
 import type { Loop } from "./loops.js";
 import { type ModelRow, type ModelTable, NEW, skippedIn } from "./model-table.js";
+import { Tears } from "./model-tears.js";
 import { BLOCK_MS, PAGE_EVENTS } from "./reading.js";
 import { type Erasure, positionOf, type Selection } from "./selection.js";
 import { isOutage, type Session } from "./session.js";
@@ -34,6 +36,7 @@ const PAUSE_MS_MAX = 5000;
 const STANDBY_MS = 1000;
 /** PostgreSQL's code for a statement in a transaction in which an earlier one has failed. */
 const ALREADY_FAILED = "25P02";
+const TORN = "a handler has committed a part of a batch, or hasn't awaited a query: correct it, and call reset";
 
 export interface Handlers {
   setup(sql: object): unknown;
@@ -61,6 +64,8 @@ interface Call {
 interface Batch {
   calls: Call[];
   to: string;
+  /** How many events the page has, also unwanted ones. */
+  size: number;
 }
 
 /** A failed batch. Its message is fit for the log, unlike that of its cause, which may quote an event. */
@@ -70,20 +75,31 @@ export class ModelRunner {
   /** How many events the next page should have. */
   #count = FIRST_COUNT;
   #pauseMs = PAUSE_MS_MIN;
+  readonly #tears: Tears;
 
   constructor(
     private readonly model: Model,
     private readonly handlers: Handlers,
     private readonly loop: Loop,
-  ) {}
+  ) {
+    this.#tears = new Tears(model);
+  }
 
   /** Resolves once the loop is stopped. Rejects only for a mistake of the application, or if the store refuses it. */
   async run(): Promise<void> {
+    try {
+      await this.#persist();
+    } finally {
+      await this.#tears.end();
+    }
+  }
+
+  async #persist(): Promise<void> {
     const { session, database, table } = this.model;
     const { signal } = this.loop.stop;
     while (!signal.aborted) {
       try {
-        await database.use(signal, (driver) => this.#follow(driver));
+        await database.use(signal, (driver) => this.#tears.holding(driver, () => this.#follow(driver)));
       } catch (error) {
         if (signal.aborted) return;
         if (isFinal(error)) {
@@ -105,32 +121,41 @@ export class ModelRunner {
       throw new Misuse(MUST_NOT_WAIT);
     }
     while (!stop.aborted) {
+      await this.#tears.write(driver);
       const row = await table.read(driver, stop);
-      if (row?.isTorn) throw new Error("a handler has committed a part of a batch: correct it, and call reset");
+      if (row?.isTorn) throw new Error(TORN);
       if (row) await this.#advance(driver, row);
       else {
         await selection.confirm(session, "0", stop); // a filter that the store refuses must not get the name
-        await this.#change(driver, table.insert());
+        await this.#change(driver, table.on(driver).insert());
       }
     }
   }
 
   async #advance(driver: Driver, row: ModelRow): Promise<void> {
     const isNew = row.checkpoint === NEW;
-    const { calls, to } = isNew ? this.#setUp() : await this.#fetch(row);
-    if (isNew || positionOf(to) > positionOf(row.checkpoint)) {
-      const { fence, move, undo } = this.model.table.advance(row, to);
-      const rollback = await this.#transact(driver, [fence, ...calls.map(({ step }) => step), move]);
-      if (rollback?.step === 0) return this.#standBy(driver, row, rollback.error);
-      if (rollback && isNew) await this.#change(driver, undo); // `setup` begins afresh, whatever it has committed
-      if (rollback) return this.#fail(driver, row, calls[rollback.step - 1], rollback.error);
-      if (!isNew) this.#count = Math.min(2 * this.#count, PAGE_EVENTS);
-    }
+    const batch = isNew ? this.#setUp() : await this.#fetch(row);
+    if (isNew || positionOf(batch.to) > positionOf(row.checkpoint)) {
+      let conclude = () => {};
+      await this.#apply(driver, row, batch, new Promise((resolve) => (conclude = resolve))).finally(conclude);
+    } else this.#pauseMs = PAUSE_MS_MIN;
+  }
+
+  /** `concluded` resolves when this call has ended. */
+  async #apply(driver: Driver, row: ModelRow, batch: Batch, concluded: Promise<void>): Promise<void> {
+    const isNew = row.checkpoint === NEW;
+    const { calls, to } = batch;
+    const { fence, move, undo } = this.model.table.on(driver).advance(row, to);
+    const rollback = await this.#transact(driver, [fence, ...calls.map(({ step }) => step), move], concluded);
+    if (rollback?.step === 0) return this.#standBy(driver, row, rollback.error);
+    if (rollback && isNew) await this.#change(driver, undo); // `setup` begins afresh, whatever it has committed
+    if (rollback) return this.#fail(driver, row, batch, rollback);
+    if (!isNew) this.#count = Math.min(2 * this.#count, PAGE_EVENTS);
     this.#pauseMs = PAUSE_MS_MIN;
   }
 
   #setUp(): Batch {
-    return { calls: [{ index: 0, step: (sql) => this.handlers.setup(sql) }], to: "0" };
+    return { calls: [{ index: 0, step: (sql) => this.handlers.setup(sql) }], to: "0", size: 0 };
   }
 
   /** Waits a while for a page that needs a handler, so that the row isn't written for each page that doesn't. */
@@ -140,11 +165,11 @@ export class ModelRunner {
     const limits = { signal: this.loop.stop.signal, isUnpooled: true };
     const skipped = skippedIn(row);
     const calls: Call[] = [];
-    let to = row.checkpoint;
+    let [to, size] = [row.checkpoint, 0];
     for (let [leftMs, until] = [BLOCK_MS, now() + BLOCK_MS]; !calls.length && leftMs > 0; leftMs = until - now()) {
       const words = ["COUNT", this.#count, "BLOCK", Math.ceil(leftMs), "WHOLE", "READER", table.name];
       const page = await selection.scan(session, to, words, limits);
-      to = `${page.checkpoint}`;
+      [to, size] = [`${page.checkpoint}`, page.events.length];
       for (const [index, stored] of page.events.entries()) {
         for (const item of selection.itemsOf(session.codec.decode(stored, selection.key))) {
           if (!isWanted(item, skipped)) continue;
@@ -152,11 +177,11 @@ export class ModelRunner {
         }
       }
     }
-    return { calls, to };
+    return { calls, to, size };
   }
 
   /** Warns of a transaction that hangs, since nothing else would tell of a handler that waits for its own batch. */
-  async #transact(driver: Driver, steps: Step[]): Promise<Rollback | undefined> {
+  async #transact(driver: Driver, steps: Step[], concluded: Promise<void>): Promise<Rollback | undefined> {
     const { session, table, stallMs } = this.model;
     const warn = () =>
       session.logger.warn(
@@ -166,7 +191,8 @@ export class ModelRunner {
     const due = now() + stallMs;
     const cancel = alarm(() => due, undefined, warn);
     try {
-      return await driver.transact(steps, { stop: this.loop.stop.signal, cutoff: this.loop.cutoff.signal });
+      const signals = { stop: this.loop.stop.signal, cutoff: this.loop.cutoff.signal };
+      return await this.#tears.transact(driver, steps, signals, concluded);
     } finally {
       cancel();
     }
@@ -174,25 +200,34 @@ export class ModelRunner {
 
   /** Commits one statement, unless another instance has changed the row first. */
   async #change(driver: Driver, statement: string): Promise<void> {
-    const rollback = await driver.transact([statement], { stop: this.loop.stop.signal });
+    const rollback = await this.#tears.transact(driver, [statement], { stop: this.loop.stop.signal });
     if (rollback && !(rollback.error instanceof RowChangedError)) throw rollback.error;
   }
 
   /** Shortens the next page if something may lie before the failure. Otherwise records the failure, and throws. */
-  async #fail(driver: Driver, row: ModelRow, failed: Call | undefined, error: unknown): Promise<void> {
+  async #fail(driver: Driver, row: ModelRow, { calls, size }: Batch, { step, error }: Rollback): Promise<void> {
     if (isMisuse(error)) throw error;
-    const call = codeOf(error) === ALREADY_FAILED ? undefined : failed;
-    if (call && call.index > 0 && call.index < this.#count) {
-      this.#count = call.index;
+    const isSwallowed = codeOf(error) === ALREADY_FAILED;
+    // No call is known to be at fault after a swallowed error, or if COMMIT fails, as for a deferred constraint.
+    const call = isSwallowed ? undefined : calls[step - 1];
+    const shorter = call ? call.index : Math.floor(Math.min(this.#count, size) / 2);
+    if (shorter > 0 && shorter < this.#count) {
+      this.#count = shorter;
       return;
     }
     const item = call?.item;
-    const isEventsFault = item?.kind === "event" && !inspected(() => error instanceof TransactionEndedError);
+    const items = calls.flatMap((one) => one.item ?? []);
+    const culprit = call ? item : items.length === 1 ? items[0] : undefined;
+    const isEventsFault = culprit?.kind === "event" && !inspected(() => error instanceof TransactionEndedError);
+    const failedAt = isEventsFault ? culprit.position : undefined;
     // After a lost connection, this statement fails too, so that no event is blamed.
-    await this.#change(driver, this.model.table.fail(row, classOf(error), isEventsFault ? item.position : undefined));
+    await this.#change(driver, this.model.table.on(driver).fail(row, classOf(error), failedAt));
     const handler = !call ? "a batch" : !item ? "setup" : item.kind === "event" ? "apply" : "erase";
-    const place = item ? ` on ${item.stream} at position ${item.position}` : "";
-    const hint = codeOf(error) === ALREADY_FAILED ? ", because a handler has swallowed an error" : "";
+    const positions = call ? "" : items.flatMap((one) => (one.kind === "event" ? one.position : [])).join(", ");
+    const place = item
+      ? ` on ${item.stream} at position ${item.position}`
+      : positions && ` with the events at ${positions}`;
+    const hint = isSwallowed ? ", because a handler has swallowed an error" : "";
     throw new BatchError(`${handler} has failed${place}${hint}: ${outline(error, handler === "setup")}`, {
       cause: error,
     });

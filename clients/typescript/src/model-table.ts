@@ -2,7 +2,11 @@
 //
 // The row is the model's only state. Its `checkpoint` is NEW until `setup` has run, and then the store's checkpoint up
 // to which the tables are complete. Within a batch's transaction it is a random mark, so a mark that others can see
-// means that a handler has committed half a batch: the model is torn. `source` is a hash of the model's filter.
+// means that a handler has committed half a batch: the model is torn. So it is if a handler's query has come after the
+// commit. `source` is a hash of the model's filter.
+//
+// In PostgreSQL, every statement names the connection's current schema. Otherwise `search_path` could lead two
+// deployments, each with tables of its own, to one row. In SQLite they name `main`, because of attached files.
 //
 // The statements have no parameters, whose syntax differs between drivers. `quoted` admits only harmless text.
 
@@ -13,8 +17,11 @@ import { Misuse } from "./transacting.js";
 
 export const NEW = "new";
 const MARK = "torn-";
-const CREATE = `CREATE TABLE IF NOT EXISTS sierradb_models (name varchar(64) PRIMARY KEY, source varchar(64),
+const SHAPE = `(name varchar(64) PRIMARY KEY, source varchar(64),
   checkpoint varchar(128), moved_ms bigint, failure varchar(128), failed_at bigint, skipped text)`;
+const LATER_SCHEMAS = `SELECT quote_ident(nspname) AS schema FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
+  WHERE relname = 'sierradb_models' AND nspname = ANY(current_schemas(false)) AND nspname <> current_schema()
+  AND has_table_privilege(pg_class.oid, 'SELECT')`;
 // Some drivers would round a position to a double.
 const COLUMNS = "source, checkpoint, moved_ms, failure, CAST(failed_at AS text) AS failed_at, skipped";
 
@@ -29,30 +36,39 @@ export interface ModelRow {
 }
 
 export class ModelTable {
-  readonly #source: string;
-
-  constructor(
+  private constructor(
     readonly name: string,
-    { key, filter: { types = [], tags = [], match = [] } }: Selection,
-  ) {
+    private readonly source: string,
+    private readonly table = "sierradb_models",
+  ) {}
+
+  static of(name: string, { key, filter: { types = [], tags = [], match = [] } }: Selection): ModelTable {
     if (typeof name !== "string" || !/^[\w.@-]{1,64}$/.test(name)) {
       throw new TypeError(`a read model's name has 1 to 64 letters, digits or characters of _.@-, unlike '${name}'`);
     }
     const byBytes = (a: string, b: string) => Buffer.compare(Buffer.from(a), Buffer.from(b));
     const parts = [[key], types, tags, match].map((part) => [...new Set(part)].sort(byBytes).join("\n"));
-    this.#source = createHash("sha256").update(parts.join("\n\n")).digest("hex");
+    return new ModelTable(name, createHash("sha256").update(parts.join("\n\n")).digest("hex"));
+  }
+
+  /** Returns the table whose statements are for this connection. */
+  on({ schema = "main" }: Driver): ModelTable {
+    return new ModelTable(this.name, this.source, `${schema}.sierradb_models`);
   }
 
   /** Resolves to nothing if no instance has started yet. Throws if the row was made with another filter. */
   async read(driver: Driver, signal?: AbortSignal): Promise<ModelRow | undefined> {
-    const select = () => driver.select(`SELECT ${COLUMNS} FROM sierradb_models WHERE name = '${this.name}'`, signal);
+    const { table } = this.on(driver);
+    const select = () => driver.select(`SELECT ${COLUMNS} FROM ${table} WHERE name = '${this.name}'`, signal);
     const [row] = await select().catch(async (error) => {
       if (signal?.aborted || !(error?.code === "42P01" || /no such table/.test(`${error}`))) throw error;
+      await this.#refuseNamesake(driver, signal);
       // Another instance may create the table at the same moment, and so make this statement fail.
-      return driver.execute(CREATE, signal).then(select, (refusal) => select().catch(() => Promise.reject(refusal)));
+      const created = driver.execute(`CREATE TABLE IF NOT EXISTS ${table} ${SHAPE}`, signal);
+      return created.then(select, (refusal) => select().catch(() => Promise.reject(refusal)));
     });
-    if (!row) return;
-    if (row.source !== this.#source) {
+    if (!row) return void (await this.#refuseNamesake(driver, signal));
+    if (row.source !== this.source) {
       throw new Misuse(`${this.name} was built with another key or filter: give the new model a new name`);
     }
     return {
@@ -66,8 +82,8 @@ export class ModelTable {
   }
 
   insert(): string {
-    const values = `'${this.name}', '${this.#source}', '${NEW}', 0, NULL, NULL, ''`;
-    return `INSERT INTO sierradb_models VALUES (${values}) ON CONFLICT DO NOTHING`;
+    const values = `'${this.name}', '${this.source}', '${NEW}', 0, NULL, NULL, ''`;
+    return `INSERT INTO ${this.table} VALUES (${values}) ON CONFLICT DO NOTHING`;
   }
 
   /**
@@ -85,20 +101,39 @@ export class ModelTable {
     return this.#update(`failure = ${quoted(failure)}, failed_at = ${position ?? "NULL"}`, unchanged(row));
   }
 
-  skip(position: bigint): string {
+  /** A model that has been reset meanwhile will lose its wrong rows anyway. */
+  tear(): string {
+    const torn = `checkpoint = '${MARK}late', failure = 'TransactionEndedError', failed_at = NULL`;
+    return this.#update(torn, `source = '${this.source}' AND checkpoint <> '${NEW}'`);
+  }
+
+  /** The row must be failing at that position, or else still be as it was `seen`. */
+  skip(position: bigint, seen?: ModelRow): string {
     return this.#update(
       `skipped = skipped || ' ${position}', failure = NULL, failed_at = NULL`,
-      `failed_at = ${position}`,
+      seen ? unchanged(seen) : `failed_at = ${position}`,
     );
   }
 
   reset(): string {
     const blank = `checkpoint = '${NEW}', moved_ms = ${Date.now()}, failure = NULL, failed_at = NULL, skipped = ''`;
-    return this.#update(blank, `source = '${this.#source}'`);
+    return this.#update(blank, `source = '${this.source}'`);
+  }
+
+  /** Throws if a later schema of `search_path` has a model of this name, whose tables the handlers would reach. */
+  async #refuseNamesake(driver: Driver, signal?: AbortSignal): Promise<void> {
+    for (const { schema } of driver.schema ? await driver.select(LATER_SCHEMAS, signal) : []) {
+      const rows = await driver.select(`SELECT 1 FROM ${schema}.sierradb_models WHERE name = '${this.name}'`, signal);
+      if (!rows.length) continue;
+      throw new Misuse(
+        `${this.name} is a model of the schema ${schema}, but the current schema is ${driver.schema}: ` +
+          "put that first in search_path, or give this model another name",
+      );
+    }
   }
 
   #update(columns: string, condition: string): string {
-    return `UPDATE sierradb_models SET ${columns} WHERE name = '${this.name}' AND ${condition}`;
+    return `UPDATE ${this.table} SET ${columns} WHERE name = '${this.name}' AND ${condition}`;
   }
 }
 

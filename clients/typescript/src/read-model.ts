@@ -46,7 +46,7 @@ export interface ModelOptions<E extends EventType, Sql> extends ScanFilter {
 }
 
 export interface ModelStatus {
-  /** A model that is `restored` or `torn` needs `reset`, after a restore of the store or a handler's own commit. */
+  /** A model that is `restored` or `torn` needs `reset`, after a restore, or a handler's own commit or late query. */
   state: "current" | "behind" | "stalled" | "failing" | "restored" | "torn";
   /** The age of the oldest item that waits. It is unknown if the model needs `reset`. */
   lagMs?: number;
@@ -85,7 +85,7 @@ export class ReadModel {
     }
     if (atLeast(1, "stallMs", stallMs) > STALL_MS_MAX) throw new RangeError(`stallMs must be at most ${STALL_MS_MAX}`);
     const selection = new Selection(key, options);
-    const [table, database] = [new ModelTable(name, selection), new SqlDatabase(connect, stallMs)];
+    const [table, database] = [ModelTable.of(name, selection), new SqlDatabase(connect, stallMs)];
     this.#model = { session, database, table, selection, stallMs };
     this.#handlers = { setup, apply, erase } as Partial<Handlers>;
   }
@@ -159,19 +159,27 @@ export class ReadModel {
     }
   }
 
-  /** Leaves out the event at which the model is failing, and records that. Refuses any other position. */
+  /**
+   * Leaves out the event at which the model is failing, and records that. If the status has no `failedAt`, it takes any
+   * event of the store's transaction that is failing. It refuses all other positions.
+   */
   async skip(position: bigint, options: CallOptions = {}): Promise<void> {
-    const { table } = this.#model;
-    if (!(await this.#change(table.skip(checkPosition(position)), options))) {
-      throw new RangeError(`${table.name} isn't failing at an event at ${position}: pass the failedAt of its status`);
-    }
+    const { signal } = known("options", options, ["signal"]);
+    const { database, table } = this.#model;
+    checkPosition(position);
+    const row = await database.use(signal, (driver) => table.read(driver, signal));
+    const suspects = row ? await this.#suspectsOf(row, signal) : [];
+    const seen = suspects.includes(position) ? row : undefined;
+    if (await this.#change((own) => own.skip(position, seen), signal)) return;
+    const advice = suspects.length ? `one of ${suspects.join(", ")}` : "the failedAt of its status";
+    throw new RangeError(`${table.name} isn't failing at an event at ${position}: pass ${advice}`);
   }
 
   /** Makes the instances run `setup` again, and apply all events from the start. */
   async reset(options: CallOptions = {}): Promise<void> {
-    const { table } = this.#model;
-    if (!(await this.#change(table.reset(), options))) {
-      throw new RangeError(`${table.name} has never been started on this database: check the name`);
+    const { signal } = known("options", options, ["signal"]);
+    if (!(await this.#change((table) => table.reset(), signal))) {
+      throw new RangeError(`${this.#model.table.name} has never been started on this database: check the name`);
     }
   }
 
@@ -216,30 +224,45 @@ export class ReadModel {
   }
 
   /** Returns the age of the first item after the checkpoint, or 0 if there is none. */
-  async #lagAfter(start: string, skipped: Set<bigint>, signal?: AbortSignal): Promise<number> {
+  async #lagAfter(checkpoint: string, skipped: Set<bigint>, signal?: AbortSignal): Promise<number> {
+    const [first] = await this.#waitingAfter(checkpoint, skipped, false, signal);
+    if (!first) return 0;
+    const storedMs = first.position >= FIRST_TIMED ? Number(first.position / 1_000_000n) : +first.timestamp;
+    return Math.max(Date.now() - storedMs, 1);
+  }
+
+  /** Returns the positions of a failing transaction's events, unless the row blames one or an erasure is among them. */
+  async #suspectsOf(row: ModelRow, signal?: AbortSignal): Promise<bigint[]> {
+    if (!row.failure || row.failedAt || row.isTorn || row.checkpoint === NEW) return [];
+    const events = await this.#waitingAfter(row.checkpoint, skippedIn(row), true, signal);
+    return events.some(({ stream }) => stream === "$deletions") ? [] : events.map(({ position }) => position);
+  }
+
+  /** Returns the first events after the checkpoint that have items. If `isWhole`, they are those of one transaction. */
+  async #waitingAfter(
+    start: string,
+    skipped: Set<bigint>,
+    isWhole: boolean,
+    signal?: AbortSignal,
+  ): Promise<RecordedEvent[]> {
     const { session, selection } = this.#model;
     for (let [checkpoint, count] = [start, 1]; ; count = Math.min(2 * count, PAGE_EVENTS)) {
-      const page = await selection.scan(session, checkpoint, ["COUNT", count], {
-        signal,
-        deadline: session.deadline(),
-      });
-      for (const row of page.events) {
-        const event = session.codec.decode(row, selection.key);
-        if (!selection.itemsOf(event).some((item) => isWanted(item, skipped))) continue;
-        const storedMs = event.position >= FIRST_TIMED ? Number(event.position / 1_000_000n) : +event.timestamp;
-        return Math.max(Date.now() - storedMs, 1);
-      }
-      if (!page.has_more) return 0;
+      const words = isWhole ? ["COUNT", 1, "WHOLE"] : ["COUNT", count];
+      const page = await selection.scan(session, checkpoint, words, { signal, deadline: session.deadline() });
+      const events = page.events
+        .map((row) => session.codec.decode(row, selection.key))
+        .filter((event) => selection.itemsOf(event).some((item) => isWanted(item, skipped)));
+      if (events.length || !page.has_more) return events;
       checkpoint = `${page.checkpoint}`;
     }
   }
 
   /** Commits one statement, and resolves to false if it has found no row to change. */
-  async #change(statement: string, options: CallOptions): Promise<boolean> {
-    const { signal } = known("options", options, ["signal"]);
-    return this.#model.database.use(signal, async (driver) => {
-      await this.#model.table.read(driver, signal); // refuses another filter
-      const rollback = await driver.transact([statement], { stop: signal });
+  #change(statement: (table: ModelTable) => string, signal?: AbortSignal): Promise<boolean> {
+    const { database, table } = this.#model;
+    return database.use(signal, async (driver) => {
+      await table.read(driver, signal); // refuses another filter
+      const rollback = await driver.transact([statement(table.on(driver))], { stop: signal });
       if (rollback && !(rollback.error instanceof RowChangedError)) throw rollback.error;
       return !rollback;
     });

@@ -15,6 +15,8 @@ const NOT_ITS_OWN =
 export class SqlDatabase {
   /** Resolves to the shared connection, if there is one. */
   #examined?: Promise<Driver | undefined>;
+  /** The current schema of each connection to PostgreSQL, as it was at the first use. */
+  readonly #schemas = new WeakMap<object, string>();
 
   constructor(
     private readonly connect: () => unknown,
@@ -33,12 +35,24 @@ export class SqlDatabase {
     }
     let isBroken = true;
     try {
+      if (driver.postgresql) driver.schema = await this.#schemaOf(driver.postgresql, driver, signal);
       const result = await work(driver);
       isBroken = false;
       return result;
     } finally {
       driver.close(isBroken);
     }
+  }
+
+  async #schemaOf(connection: object, driver: Driver, signal?: AbortSignal): Promise<string> {
+    const schema =
+      this.#schemas.get(connection) ??
+      (await driver.select("SELECT quote_ident(current_schema()) AS it", signal))[0]?.it;
+    if (typeof schema !== "string") {
+      throw new Misuse("search_path has no schema that exists and that this user may use: create one, or correct it");
+    }
+    this.#schemas.set(connection, schema);
+    return schema;
   }
 
   async #open(): Promise<Driver> {

@@ -25,6 +25,10 @@ export type SqlRow = Record<string, unknown>;
 
 export interface Driver {
   readonly kind: "pooled" | "client" | "pglite" | "sqlite" | "shared sqlite";
+  /** What `connect` has returned, if that has schemas as in PostgreSQL. */
+  readonly postgresql?: object;
+  /** The quoted name of its current schema, which SqlDatabase fills in. */
+  schema?: string;
   /** Runs one statement outside a transaction. */
   execute(statement: string, signal?: AbortSignal): Promise<unknown>;
   select(statement: string, signal?: AbortSignal): Promise<SqlRow[]>;
@@ -102,6 +106,10 @@ class PgDriver implements Driver {
     client.connection?.on("readyForQuery", this.#onReady);
   }
 
+  get postgresql(): object {
+    return this.client;
+  }
+
   async execute(statement: string, signal?: AbortSignal): Promise<{ rows: SqlRow[]; rowCount: number }> {
     if (this.#loss) throw this.#loss;
     return unlessAborted(this.client.query(statement), signal);
@@ -146,6 +154,10 @@ class PgliteDriver implements Driver {
     private readonly stallMs: number,
   ) {}
 
+  get postgresql(): object {
+    return this.pglite;
+  }
+
   async execute(statement: string, signal?: AbortSignal): Promise<{ rows: SqlRow[] }> {
     await this.#awaitTurn(signal);
     return unlessAborted(this.pglite.query(statement), signal);
@@ -178,6 +190,7 @@ class PgliteDriver implements Driver {
 class SqliteDriver implements Driver {
   readonly kind: "sqlite" | "shared sqlite";
   #hasSetUp = false;
+  #isClosed = false;
 
   constructor(
     private readonly handle: SqliteHandle,
@@ -212,17 +225,18 @@ class SqliteDriver implements Driver {
     return this.#inTurn(signals.stop, () => {
       signals.stop?.throwIfAborted();
       this.#run("BEGIN IMMEDIATE");
-      return perform({ sql, mustNotWait: isShared, isOpen: () => this.#isOpen(), execute }, steps, signals).catch(
-        (error) => {
-          if (this.#isOpen()) this.#run("ROLLBACK");
-          throw error;
-        },
-      );
+      const transaction = { sql, mustNotWait: isShared, isSynchronous: true, isOpen: () => this.#isOpen(), execute };
+      return perform(transaction, steps, signals).catch((error) => {
+        if (this.#isOpen()) this.#run("ROLLBACK");
+        throw error;
+      });
     });
   }
 
   close(): void {
-    if (!this.isShared) this.handle.close();
+    if (this.isShared) return;
+    this.#isClosed = true;
+    this.handle.close();
   }
 
   /**
@@ -239,7 +253,7 @@ class SqliteDriver implements Driver {
   }
 
   #isOpen(): boolean {
-    return Boolean(this.handle.inTransaction ?? this.handle.isTransaction);
+    return !this.#isClosed && Boolean(this.handle.inTransaction ?? this.handle.isTransaction);
   }
 
   #run(statement: string): number {

@@ -166,6 +166,61 @@ describe("a read model on pg", () => {
     await eventually(() => store.log.length);
     gate.open();
     deepEqual([await strays[0], await seen(admin, "stray")], ["TransactionEndedError", []]);
+    equal((await model.status()).state, "failing");
+  });
+
+  it("rolls a batch back if a handler's query comes during a later handler", async () => {
+    const [gate, lent] = [new Gate(), [] as Sql[]];
+    const apply = (sql: Sql) => (lent.push(sql) === 1 ? undefined : gate.pass());
+    const model = store.db.readModel("mixed", connected, { ...sample("mixed"), apply });
+    await store.db.append(["mixed-1", "mixed-2"].map((stream) => ({ stream, type: "Left" as const })));
+    void model.start();
+    await eventually(() => gate.isReached);
+    await rejects((lent[0] as Sql).query("INSERT INTO mixed VALUES ('late')"), { name: "TransactionEndedError" });
+    const { state, failure, position } = await model.status();
+    deepEqual([state, failure, position, await seen(admin, "mixed")], ["failing", "TransactionEndedError", 0n, []]);
+  });
+
+  for (const when of ["commit", "rest", "batch", "end"]) {
+    it(`is torn by a late query during the ${when}, with a pool of one connection`, async () => {
+      const [name, pool, gate] = [`late${when}`, new Pool({ connectionString, max: 1 }), new Gate()];
+      const [stop, lent] = [new AbortController(), [] as Sql[]];
+      const late = () => (lent[0] as Sql).query("SELECT 1").catch((error) => error.name);
+      let refused: Promise<unknown> | undefined;
+      pool.on("connect", (client) => {
+        const query = client.query.bind(client) as Sql["query"];
+        (client as Sql).query = (text) => {
+          if (when === "commit" && text === "COMMIT" && lent.length) refused ??= late();
+          return query(text);
+        };
+      });
+      const apply = (sql: Sql) => (lent.push(sql) === 1 ? undefined : gate.pass());
+      const ended = store.db
+        .readModel(name, () => pool.connect(), { ...sample(name), apply })
+        .start({ signal: stop.signal });
+      const observer = store.db.readModel(name, connected, { match: sample(name).match });
+      const position = await store.add(`${name}-1`);
+      await (when === "commit" ? eventually(() => refused) : observer.waitFor(position, PATIENT));
+      if (when === "batch") await store.add(`${name}-2`).then(() => eventually(() => gate.isReached));
+      if (when === "end") await Promise.all([stop.abort(), ended]);
+      equal(await (refused ?? late()), "TransactionEndedError");
+      equal((await observer.status()).state, "torn");
+      await rejects(observer.waitFor(position, { timeoutMs: 0 }), /is torn/);
+      await Promise.all([stop.abort(), ended, pool.end()]);
+    });
+  }
+
+  it("is torn although the late query ends its process", async () => {
+    const script = `
+      const db = new (require("../src/index.js").Client)(process.argv[1]);
+      const pool = new (require("pg").Pool)({ connectionString: process.env.SIERRADB_TEST_POSTGRESQL });
+      const apply = (sql, { position }) => void model.waitFor(position, { timeoutMs: 3600000 }).then(() => sql.query(""));
+      const model = db.readModel("crash", () => pool.connect(), { match: ["crash-*"], setup() {}, apply, erase() {} });
+      model.start();`;
+    await store.add("crash-1");
+    const options = { cwd: __dirname, timeout: PATIENT.timeoutMs };
+    await rejects(promisify(execFile)(process.execPath, ["-e", script, store.url], options), { code: 1 });
+    equal((await store.db.readModel("crash", connected, { match: ["crash-*"] }).status()).state, "torn");
   });
 
   it("lets a process exit after a shutdown, and one that has only waited", async () => {
@@ -223,6 +278,27 @@ describe("a read model on PGlite", () => {
     await pg.exec("ROLLBACK");
     await model.waitFor(position, PATIENT);
     deepEqual(await seen(pg, "busy"), ["busy-1", "busy-2"]);
+  });
+
+  it("is torn before a late query is rejected", async () => {
+    const lent: Sql[] = [];
+    const model = store.db.readModel("tardy", () => pg, { ...sample("tardy"), apply: (sql) => lent.push(sql) });
+    void model.start();
+    await model.waitFor(await store.add("tardy-1"), PATIENT);
+    await rejects((lent[0] as Sql).query("SELECT 1"), { name: "TransactionEndedError" });
+    equal((await model.status()).state, "torn");
+  });
+
+  it("keeps its row in the current schema, and refuses the name of a later schema's model", async (test) => {
+    await pg.exec('CREATE SCHEMA "Blue"');
+    const define = (name: string) => store.db.readModel(name, () => pg, sample(name));
+    const start = (name: string) => Promise.race([define(name).start(), define(name).waitFor(undefined, PATIENT)]);
+    await start("common");
+    test.after(() => pg.exec("RESET search_path"));
+    await pg.exec('SET search_path = "Blue", public');
+    await rejects(start("common"), /of the schema public.*search_path/);
+    await start("blue");
+    deepEqual((await pg.query('SELECT name FROM "Blue".sierradb_models')).rows, [{ name: "blue" }]);
   });
 
   it("warns of a handler that waits for its own batch, which a shutdown then rolls back", async () => {

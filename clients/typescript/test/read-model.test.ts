@@ -152,7 +152,56 @@ describe("a read model on SQLite", () => {
     await ended;
     gate.open();
     await rejects(handled as Promise<unknown>, { name: "TransactionEndedError" });
-    deepEqual(seen(open("cut")), []);
+    deepEqual([seen(open("cut")), (await define("cut", () => open("cut")).status()).state], [[], "behind"]);
+  });
+
+  for (const isShared of [true, false]) {
+    it(`is torn before a late call throws, on ${isShared ? "a shared handle" : "its own handle"}`, async () => {
+      const name = isShared ? "tears" : "rips";
+      const [other, lates] = [open(name), [] as (() => unknown)[]];
+      const checkpoint = () => other.prepare("SELECT checkpoint FROM sierradb_models").pluck().all().join();
+      const apply = (sql: Database) => {
+        const statement = sql.prepare("INSERT INTO seen VALUES ('late')");
+        lates.push(isShared ? () => insert(sql, "late") : () => statement.run());
+      };
+      const model = define(name, () => (isShared ? other : open(name)), { apply });
+      void model.start();
+      const position = await store.add(`${name}-1`);
+      await model.waitFor(position, PATIENT);
+      throws(lates[0] as () => unknown, { name: "TransactionEndedError" });
+      match(checkpoint(), /^torn-/);
+      deepEqual([(await model.status()).state, seen(other)], ["torn", []]);
+      await rejects(model.waitFor(position, { timeoutMs: 0 }), /is torn/);
+      match(store.log[0] as string, /await every query/);
+      await model.reset();
+      await model.waitFor(position, PATIENT);
+    });
+  }
+
+  it("lets handlers keep a prepared statement for later batches", async () => {
+    const sql = new Sqlite(":memory:");
+    let statement: Sqlite.Statement | undefined;
+    const apply = (own: Database, { stream }: { stream: string }) => {
+      statement ??= own.prepare("INSERT INTO seen VALUES (?)");
+      statement.run(stream);
+    };
+    const model = define("keeps", () => sql, { apply });
+    void model.start();
+    for (const stream of ["keeps-1", "keeps-2"]) await model.waitFor(await store.add(stream), PATIENT);
+    deepEqual([seen(sql), store.log], [["keeps-1", "keeps-2"], []]);
+  });
+
+  it("is torn before the rejection of a late call is noticed, also within a later batch", async () => {
+    const [gate, lent, other] = [new Gate(), [] as Database[], open("during")];
+    const apply = (sql: Database) => (lent.push(sql) === 1 ? undefined : gate.pass());
+    const model = define("during", () => open("during"), { apply });
+    void model.start();
+    await model.waitFor(await store.add("during-1"), PATIENT);
+    await store.add("during-2");
+    await eventually(() => gate.isReached);
+    throws(() => insert(lent[0] as Database, "late"), { name: "TransactionEndedError" });
+    await new Promise(process.nextTick); // Node.js looks for unhandled rejections after this
+    match(other.prepare("SELECT checkpoint FROM sierradb_models").pluck().all().join(), /^torn-/);
   });
 
   it("finishes its batch after an abort, and leaves no listener", async () => {
