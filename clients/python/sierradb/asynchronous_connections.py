@@ -171,6 +171,8 @@ class Connections:
         connection = await reuse(idle) or await connect(send)
         connection.limit(timeout_of(send, "socket_timeout") or math.inf, send.until)
         try:
+            while send.gate and (question := send.gate(connection)):
+                question.on_reply(*await connection.exchange([question.command]))
             replies = await connection.exchange(send.commands)
             replies = await connection.exchange(send.then(replies)) if send.then else replies
         except BaseException as error:

@@ -103,6 +103,8 @@ class Connections:
         except redis.RedisError as error:
             raise NotSentError from error
         try:
+            while send.gate and (question := send.gate(connection)):
+                question.on_reply(*exchange(connection, [question.command]))
             replies = exchange(connection, send.commands)
             replies = exchange(connection, send.then(replies)) if send.then else replies
         except BaseException as error:

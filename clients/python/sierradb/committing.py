@@ -18,14 +18,20 @@ from uuid import UUID
 
 from . import older
 from .effects import Command, Operation
-from .errors import ConflictError, RefusedError, UnknownOutcomeError, UnsupportedError
+from .errors import ConflictError, RefusedError, UnavailableError, UnknownOutcomeError, UnsupportedError
 from .hooks import with_metadata
 from .keys import beside, key_of
 from .model import NewEvent, Query, Versions, Word
 from .reading import Cursor
-from .session import Session
+from .session import FINAL, Session
 
 CONFLICT = re.compile(r"guard (\d+) (\w+) ?(\d*)")
+
+
+class DoubtfulKey(str):
+    """The key of an UnknownOutcomeError. An append that gets it back knows that an earlier call may be stored."""
+
+    __slots__ = ()
 
 
 class Condition(NamedTuple):
@@ -184,9 +190,12 @@ def append(
 
 
 def send_append(session: Session, commit: Commit, key: str | UUID | None) -> Operation[Versions]:
-    """Sends the append. An UnknownOutcomeError gets the key and the events with which to repeat it."""
+    """Sends the append. An UnknownOutcomeError gets the key and the events with which to repeat it.
+
+    Such a repeat begins in doubt, which only a success, a conflict or a FINAL error ends."""
+    is_repeat = commit.is_in_doubt = isinstance(key, DoubtfulKey)
     if key:
-        commit.key, commit.is_callers_key = str(key) if isinstance(key, UUID) else key, True
+        commit.key, commit.is_callers_key = str(key) if isinstance(key, UUID | DoubtfulKey) else key, True
     else:
         commit.events = with_metadata(commit.events, session.hooks.metadata())
     try:
@@ -195,8 +204,20 @@ def send_append(session: Session, commit: Commit, key: str | UUID | None) -> Ope
         conflict.is_final = commit.is_ended_by(conflict)
         raise
     except UnknownOutcomeError as unknown:
-        unknown.key, unknown.events = commit.key, tuple(commit.events)
+        add_retry(unknown, commit)
         raise
+    except (UnavailableError, RefusedError) as error:
+        if not is_repeat or (isinstance(error, RefusedError) and error.code in FINAL):
+            raise
+        still_unknown = UnknownOutcomeError(f"The first call may have taken effect. Its repeat has failed: {error}")
+        add_retry(still_unknown, commit)
+        raise still_unknown from error
+
+
+def add_retry(unknown: UnknownOutcomeError, commit: Commit) -> None:
+    """Gives the error what repeats the append. Untyped code may have passed a key of bytes, which stays as it is."""
+    unknown.key = DoubtfulKey(commit.key) if isinstance(commit.key, str) else commit.key
+    unknown.events = tuple(commit.events)
 
 
 def cancel(session: Session, stream: str) -> Operation[bool]:

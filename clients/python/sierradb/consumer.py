@@ -20,6 +20,7 @@ from typing import Any
 from . import groups
 from .effects import Operation
 from .errors import Park, RetryLater, UnavailableError, UnsupportedError
+from .filter_watch import FILTERED_KEYS, FilterWatch
 from .groups import Delivery
 from .model import Group, Word, milliseconds
 from .reading import ALL_FIELDS, BLOCK_MS, PAGE_EVENTS
@@ -39,6 +40,7 @@ class Consumer:
     def __init__(self, session: Session, group: Group, goes_on: Callable[[], bool]) -> None:
         self._session, self._group, self._goes_on = session, group, goes_on
         self._place = group.key, group.name
+        self._gate = FilterWatch(group).gate if group.key.startswith(FILTERED_KEYS) else None
         self._name = f"{socket.gethostname()[:100]}-{os.getpid()}-{os.urandom(3).hex()}"
         self.may_have_strays = False  # the server may have events under its name that the worker doesn't hold
 
@@ -52,7 +54,7 @@ class Consumer:
         words = ("GROUP", self._group.name, self._name, "COUNT", count, *(("BLOCK", BLOCK_MS) * blocks))
         command = ("XREADGROUP", *words, *(ALL_FIELDS if feature else ()), "STREAMS", self._group.key, ">")
         try:
-            reply = yield from self._ask(*command, on_doubt=self._doubt, feature=feature)
+            reply = yield from self._ask(*command, on_doubt=self._doubt, feature=feature, gate=self._gate)
         except UnsupportedError:
             return None
         except GeneratorExit:

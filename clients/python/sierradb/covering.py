@@ -1,4 +1,4 @@
-"""Tells whether a consumer group's filter lets through all events that a worker asks for.
+"""Tells whether a consumer group's filter lets through all events that a worker asks for, and widens it.
 
 A filter has patterns for the names of streams, and items. An event passes if its stream fits any pattern, and if it has
 one of the types and all of the tags of any item. What is left out doesn't restrict. A filter *covers* another if every
@@ -33,6 +33,24 @@ def covers(words: Sequence[bytes], group: Group) -> bool:
         any(pattern_covers(pattern, to_bytes(wanted)) for pattern in patterns or [b"*"])
         for wanted in group.match or ["*"]
     )
+
+
+def widened(words: Sequence[bytes], group: Group) -> list[bytes]:
+    """Returns a filter that covers both this one and that of `group`. It has no words if every event passes."""
+    patterns, items = parse(words)
+    types, tags, match = (set(map(to_bytes, part)) for part in (group.types, group.tags, group.match))
+    alike = [item.types for item in items if item.tags == tags]
+    items = [item for item in items if item.tags != tags]
+    items.append(Item(types.union(*alike) if types and all(alike) else set(), tags))
+    patterns = sorted(match.union(patterns)) if match and patterns else []
+    conditions: list[bytes] = []
+    for item in items if all(item.types or item.tags for item in items) else ():
+        conditions.append(b"OR")
+        if item.types:
+            conditions += b"EVENT", b"%d" % len(item.types), *sorted(item.types)
+        if item.tags:
+            conditions += b"TAGS", b",".join(sorted(item.tags))
+    return [word for pattern in patterns for word in (b"MATCH", pattern)] + conditions[1:]
 
 
 def parse(words: Sequence[bytes]) -> tuple[list[bytes], list[Item]]:

@@ -18,6 +18,18 @@ Effect: TypeAlias = "Send | Sleep | Wait | Call"
 Operation: TypeAlias = Generator[Effect, Any, T]
 
 
+class Question(NamedTuple):
+    """A command, and a function that gets its reply, or its error as a value."""
+
+    command: Command
+    on_reply: Callable[[Any], None]
+
+
+# A gate gets the connection of a try, and returns questions to ask there first, until it has none. What their functions
+# raise ends the try.
+Gate: TypeAlias = Callable[[object], Question | None]
+
+
 class Send(NamedTuple):
     """Sends one pipeline to a node. The result is the list of its replies, with errors among them as values.
 
@@ -30,6 +42,7 @@ class Send(NamedTuple):
     then: Callable[[list[Any]], Sequence[Command]] | None = None
     until: float = math.inf
     silence_s: float = math.inf
+    gate: Gate | None = None
 
 
 class NotSentError(Exception):

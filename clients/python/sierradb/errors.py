@@ -26,7 +26,7 @@ class ConflictError(Error):
 
 
 class UnavailableError(Error):
-    """No node could serve the request before the deadline. Nothing was stored, so try again later."""
+    """No node could serve the request before the deadline. This call has stored nothing, so try again later."""
 
 
 class UnknownOutcomeError(Error):
@@ -37,7 +37,7 @@ class UnknownOutcomeError(Error):
 
 
 class RefusedError(Error):
-    """The server has refused the request for another reason, which a retry won't change. Nothing was stored."""
+    """The server has refused the request for another reason, which a retry won't change. This call stored nothing."""
 
     def __init__(self, code: str, text: str, address: str) -> None:
         super().__init__(code, text, address)

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from . import older
-from .covering import covers
+from .covering import covers, widened
 from .effects import Operation
 from .errors import RefusedError
 from .model import Event, Group, to_bytes
@@ -117,12 +117,18 @@ def create(session: Session, group: Group, retries: Callable[[], bool]) -> Opera
 
 def check_filter(group: Group, stored: list[bytes]) -> None:
     """Raises ValueError if the group's stored filter skips events that the worker asks for, and logs a wider one."""
-    words = group.filter_words()
-    if not covers(stored, group):
-        command = shlex.join(["XGROUP", "CONFIG", group.key, group.name, *map(str, words or ["NOFILTER"])])
-        raise ValueError(
-            f"the filter of {group.name} on {group.key} skips events that this worker asks for. Stop the group's older "
-            f"workers, and then change it: sierradb run {command}"
-        )
-    if sorted(stored) != sorted(map(to_bytes, words)):
+    require_cover(group, stored)
+    if sorted(stored) != sorted(map(to_bytes, group.filter_words())):
         logger.warning("%s on %s keeps its filter, so this worker may get further events", group.name, group.key)
+
+
+def require_cover(group: Group, stored: list[bytes]) -> None:
+    """Raises ValueError if the stored filter skips events that the worker asks for, with the command that widens it."""
+    if not covers(stored, group):
+        words = [word.decode(errors="replace") for word in widened(stored, group)] or ["NOFILTER"]
+        command = shlex.join(["XGROUP", "CONFIG", group.key, group.name, *words])
+        raise ValueError(
+            f"the filter of {group.name} on {group.key} skips events that this worker asks for. Another name makes a "
+            "separate group. To keep this one, its workers must handle the events of both filters. Stop the group's "
+            f"older workers, and then widen it: sierradb run {command}"
+        )

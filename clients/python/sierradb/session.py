@@ -20,7 +20,7 @@ from typing import Any
 from redis import exceptions
 
 from .addresses import Node
-from .effects import Command, NotSentError, Operation, Send, Sleep
+from .effects import Command, Gate, NotSentError, Operation, Send, Sleep
 from .errors import (
     ConflictError,
     Error,
@@ -191,13 +191,15 @@ class Session:
         has_older_path: bool = True,
         retries: Callable[[], bool] = lambda: True,
         streams: Callable[[], Sequence[str]] | None = None,
+        gate: Gate | None = None,
     ) -> Operation[list[Any]]:
         """Returns a pipeline's replies. A retry sends all commands again, so each append needs an idempotency key.
 
         A `deadline` also ends a try that is under way. Without one, the timeout only ends the retries. A request that
         blocks isn't pooled: it counts for no limit of connections. `on_doubt` hears of each try without an outcome.
         `judge` turns the replies into the result, or raises one of their errors. Raw commands are the application's.
-        `retries` is asked before each retry. `streams` lists all that the commands involve, beyond `stream`.
+        `retries` is asked before each retry. `streams` lists all that the commands involve, beyond `stream`. Each try
+        must first pass the `gate`.
 
         If the server lacks the `feature` that the commands use, UnsupportedError is raised, but never once they may
         have taken effect. Unless the caller `has_older_path`, it waits for a cluster that is being upgraded."""
@@ -212,7 +214,7 @@ class Session:
                 if place.is_refused or time.monotonic() >= until:
                     why = "all of max_connections are in use" if place.is_refused else "no time was left"
                     raise self._give_up(RefusedError("CONNECTION", why, node.address), is_in_doubt=is_in_doubt)
-                replies = judge((yield Send(node, commands, then, until)))
+                replies = judge((yield Send(node, commands, then, until, gate=gate)))
             except NotSentError as error:
                 refusal = refusal_of_unsent(error, node)
                 has_next_address = refusal.code in UNREACHED and unreached.add(node, refusal)

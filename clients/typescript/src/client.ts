@@ -49,7 +49,7 @@ export class Client<E extends EventType = EventType> {
   /** Stores all events or none, whatever their streams. */
   async append(events: NewEvent<E> | readonly NewEvent<E>[], options: AppendOptions = {}): Promise<Appended> {
     const all = asEvents(events);
-    known("options", options, ["expected", "unless", "key", "metadata", "signal"]);
+    known("options", options, ["expected", "unless", "key", "metadata", "isInDoubt", "signal"]);
     return this.#calling({ method: "append", stream: all[0]?.stream }, () => append(this.#session, all, options));
   }
 

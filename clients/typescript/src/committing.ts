@@ -36,6 +36,8 @@ export interface AppendOptions extends CallOptions {
   key?: string;
   /** Metadata that is added to each event. */
   metadata?: Metadata;
+  /** An earlier call with this `key` may be stored, so a failure stays unknown. An error's `retry` sets this. */
+  isInDoubt?: boolean;
 }
 
 export interface Appended {
@@ -87,7 +89,7 @@ export async function commit(
   const near = events[0]?.stream ?? guards[0]?.source;
   const stream = typeof near === "object" ? near.key : near;
   const writes = events.length > 0;
-  let isInDoubt = false;
+  let { isInDoubt = false } = options;
   const onDoubt = () => {
     isInDoubt = writes;
   };
@@ -149,7 +151,7 @@ function describe(conflict: ConflictError, guards: readonly Guard[], isInDoubt: 
 }
 
 export async function append(session: Session, events: NewEvent[], options: AppendOptions): Promise<Appended> {
-  const { expected = {}, unless, key = randomUUID(), signal } = options;
+  const { expected = {}, unless, key = randomUUID(), signal, isInDoubt } = options;
   if (!events.length) throw new TypeError("an append needs at least one event");
   if (!key) throw new TypeError("an append's key must not be empty");
   if (!isRecord(expected)) {
@@ -158,14 +160,15 @@ export async function append(session: Session, events: NewEvent[], options: Appe
   const all = Object.entries(expected).map(([stream, last]) => guards.expect(stream, last));
   if (unless) all.push(guards.unless(unless, 0n));
   const isCallersKey = key === options.key;
+  if (isInDoubt && !isCallersKey) throw new TypeError("isInDoubt needs the key of the earlier call");
   // A repeat with the caller's key needs the same bytes, so hooks add nothing to it.
   const metadata = { ...(!isCallersKey && session.hooks.metadata?.()), ...options.metadata };
   try {
     const request = { events, guards: all, key, isCallersKey, metadata };
-    const { versions, position } = await commit(session, request, { deadline: session.deadline(), signal });
+    const { versions, position } = await commit(session, request, { deadline: session.deadline(), signal, isInDoubt });
     return withJson({ versions, position });
   } catch (error) {
-    if (error instanceof UnknownOutcomeError) error.retry = { key, metadata };
+    if (error instanceof UnknownOutcomeError) error.retry = { key, metadata, isInDoubt: true };
     throw error;
   }
 }

@@ -14,6 +14,7 @@ import { hostname } from "node:os";
 import { inspect } from "node:util";
 import { Park, RetryLater } from "./errors.js";
 import { ALL_FIELDS, type Row } from "./events.js";
+import { FilterWatch } from "./filter-watch.js";
 import type { Group } from "./groups.js";
 import type { Loop } from "./loops.js";
 import { BLOCK_MS, PAGE_EVENTS } from "./reading.js";
@@ -36,13 +37,16 @@ export class Consumer {
   readonly #name = `${hostname().slice(0, 100)}-${process.pid}-${randomUUID().slice(0, 8)}`;
   /** The server may have events under this consumer's name that the worker doesn't hold. */
   #mayHaveStrays = false;
+  readonly #watch: FilterWatch;
 
   /** Once the loop is stopped, each request gets one try. */
   constructor(
     private readonly session: Session,
     private readonly group: Group,
     private readonly loop: Loop,
-  ) {}
+  ) {
+    this.#watch = new FilterWatch(group);
+  }
 
   /**
    * Takes up to `count` events. `held` has the ids that the worker already holds. If there are strays, it gives them
@@ -56,6 +60,7 @@ export class Consumer {
     };
     const reply = await this.#ask<[[Buffer, Entry[]]] | null>(["XREADGROUP", "GROUP", name, this.#name, ...words], {
       onDoubt,
+      gate: this.#watch,
     });
     const entries = reply?.[0][1] ?? [];
     const own = (await this.#strays(blocks)).filter((id) => !held.has(id));

@@ -1,10 +1,10 @@
-// Tells whether a consumer group's filter lets through all events that a worker asks for.
+// Tells whether a consumer group's filter lets through all events that a worker asks for, and widens it.
 //
 // A filter has patterns for the names of streams, and items. An event passes if its stream fits any pattern, and if it
 // has one of the types and all of the tags of any item. What is left out doesn't restrict. A filter *covers* another if
 // every event that passes the other passes it too. In doubt, the answer is that it doesn't.
 
-import type { Query } from "./query.js";
+import type { Query, ScanFilter } from "./query.js";
 
 // One part of a pattern: a set in brackets, or a byte that may be escaped. The server reads them in the same way.
 const PART = /\[(\^?)((?:\\.|.-.|[^\]])*)\]?|\\?(.)/gs;
@@ -14,7 +14,7 @@ const ANY_BYTE = Array.from({ length: 256 }, (_, byte) => String.fromCharCode(by
 type Item = { types: string[]; tags: string[] };
 
 /** Tells whether a filter, in the words of XGROUP CONFIG's reply, covers the wanted one. */
-export function covers(words: readonly string[], wanted: Pick<Query, "types" | "tags" | "match">): boolean {
+export function covers(words: readonly string[], wanted: ScanFilter): boolean {
   const { patterns, items } = parse(words);
   const fitting = items.filter(({ tags }) => tags.every((tag) => wanted.tags?.includes(tag)));
   const passes = (type?: string) => fitting.some(({ types }) => !types.length || types.some((own) => own === type));
@@ -23,6 +23,17 @@ export function covers(words: readonly string[], wanted: Pick<Query, "types" | "
     (wanted.types?.length ? wanted.types.every(passes) : passes()) &&
     orAll(wanted.match).every((one) => orAll(patterns).some((pattern) => patternCovers(pattern, one)))
   );
+}
+
+/** Returns a filter that covers both this one and the wanted one. */
+export function widened(words: readonly string[], wanted: ScanFilter): Pick<Query, "or" | "match"> {
+  const { patterns, items } = parse(words);
+  const { types = [], tags = [], match = [] } = wanted;
+  const sorted = (list: readonly string[]) => [...new Set(list)].sort();
+  const either = (...lists: (readonly string[])[]) => (lists.every(({ length }) => length) ? sorted(lists.flat()) : []);
+  const alike = items.filter((item) => `${sorted(item.tags)}` === `${sorted(tags)}`);
+  const merged = { types: either(types, ...alike.map((item) => item.types)), tags: sorted(tags) };
+  return { or: [...items.filter((item) => !alike.includes(item)), merged], match: either(patterns, match) };
 }
 
 /** Parses `[MATCH pattern ...] [EVENT n type ...] [TAGS a,b] [OR ...]`. */

@@ -30,7 +30,7 @@ export class ConflictError extends SierraError {
   isFinal = true;
 }
 
-/** No node could serve the request before the deadline. Nothing was stored, so try again later. */
+/** No node could serve the request before the deadline. This call has stored nothing, so try again later. */
 export class UnavailableError extends SierraError {
   override name = "UnavailableError";
 }
@@ -38,11 +38,11 @@ export class UnavailableError extends SierraError {
 /** The request may have taken effect. Repeat it with the same idempotency key or command id. */
 export class UnknownOutcomeError extends SierraError {
   override name = "UnknownOutcomeError";
-  /** Add these options to repeat an `append`: its key, and the metadata that hooks have added. */
-  retry?: { key: string; metadata: Metadata };
+  /** Add these options to repeat an `append`: its key, the metadata that hooks have added, and the doubt. */
+  retry?: { key: string; metadata: Metadata; isInDoubt?: boolean };
 }
 
-/** The server has refused the request for a reason that a retry won't change. Nothing was stored. */
+/** The server has refused the request for a reason that a retry won't change. This call has stored nothing. */
 export class RefusedError extends SierraError {
   override name = "RefusedError";
 

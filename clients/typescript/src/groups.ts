@@ -6,7 +6,7 @@
 // A worker never changes a group's filter, because the group's other workers would acknowledge events that they don't
 // know. So it refuses to start if that filter skips events that it asks for.
 
-import { covers } from "./covering.js";
+import { covers, widened } from "./covering.js";
 import { type Filter, type Query, queryWords } from "./query.js";
 import { asMap, type Word } from "./resp.js";
 import { hasCode, type Session } from "./session.js";
@@ -60,7 +60,7 @@ export async function setUp(session: Session, group: Group, stop: AbortSignal): 
   // A new group is checked too: CREATE also succeeds if it only completes one that some buckets (shards) have.
   const found = asMap<Record<string, unknown>>(await session.ask(["XGROUP", "CONFIG", key, name], { stop }));
   const stored = (found.filter as Buffer[]).map(String);
-  if (!covers(stored, group)) throw tooNarrow(group, filter);
+  requireCover(group, stored);
   const sorted = (words: Word[]) => words.map(String).sort().join();
   const isByStream = `${found.order}` === "stream";
   if (isByStream !== orderByStream) warn("keeps its order: another one needs a new group");
@@ -81,12 +81,16 @@ export async function setUp(session: Session, group: Group, stop: AbortSignal): 
   return { leaseMs, isByStream };
 }
 
-/** Returns the refusal of a worker, with the command that gives the group this filter, quoted for a shell. */
-function tooNarrow({ key, name }: Group, filter: Word[]): TypeError {
+/** Throws if the stored filter skips events that the worker asks for, with the command that widens it. */
+export function requireCover(group: Group, stored: readonly string[]): void {
+  if (covers(stored, group)) return;
+  const { key, name } = group;
+  const filter = queryWords({ key, ...widened(stored, group) });
   const words = ["XGROUP", "CONFIG", key, name, ...(filter.length ? filter : ["NOFILTER"])].map(String);
   const quoted = words.map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'"'"'`)}'`));
-  return new TypeError(
-    `the filter of ${name} on ${key} skips events that this worker asks for. Stop the group's older workers, and ` +
-      `then change it: sierradb run ${quoted.join(" ")}`,
+  throw new TypeError(
+    `the filter of ${name} on ${key} skips events that this worker asks for. Another name makes a separate group. ` +
+      "To keep this one, its workers must handle the events of both filters. Stop the group's older workers, and " +
+      `then widen it: sierradb run ${quoted.join(" ")}`,
   );
 }

@@ -28,6 +28,14 @@ const RETIREMENT_MS = 250;
 const SWEEPS_PER_IDLE_TIME = 4;
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
+/** Sends one command on a try's connection, and resolves to its reply. */
+export type Ask = (command: Command) => Promise<unknown>;
+
+/** Runs before each try of a request, on that try's connection. What it throws ends the try. */
+export interface Gate {
+  pass(connection: object, ask: Ask): Promise<void>;
+}
+
 /** One server, and the connections to it. */
 export class Node {
   /** The URL's host and port, for errors and hooks. */
@@ -89,12 +97,13 @@ export class Node {
   }
 
   /** Makes one try, which ends by `until`. */
-  async send(commands: readonly Command[], until: number, signal?: AbortSignal): Promise<unknown[]> {
+  async send(commands: readonly Command[], until: number, signal?: AbortSignal, gate?: Gate): Promise<unknown[]> {
     while (this.#idle.at(-1)?.connection.isOpen === false) this.#idle.pop()?.connection.close();
     const connection = this.#idle.pop()?.connection ?? new Connection(this.endpoint);
     this.#busy.add(connection);
     try {
       if (!connection.isOpen) await connection.open(this.locate(), until, signal);
+      if (gate) await gate.pass(connection, async (command) => (await connection.send([command], until, signal))[0]);
       return await connection.send(commands, until, signal);
     } catch (error) {
       if (commands.length > 1) connection.close(); // its watches and other state must not reach the next caller

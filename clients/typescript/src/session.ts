@@ -19,7 +19,7 @@ import { ConflictError, RefusedError, RestoredError, UnavailableError, UnknownOu
 import { HeldUp } from "./lane.js";
 import { Loops } from "./loops.js";
 import { Misses } from "./misses.js";
-import type { Node } from "./node.js";
+import type { Gate, Node } from "./node.js";
 import type { CallOptions, ClientOptions, Hooks, Logger } from "./options.js";
 import { Place, type Traffic } from "./places.js";
 import type { Command } from "./resp.js";
@@ -59,6 +59,10 @@ export interface RequestOptions extends Limits {
   stop?: AbortSignal;
   /** Hears of each try without an outcome. */
   onDoubt?(): void;
+  /** The request repeats an earlier one whose outcome is unknown. */
+  isInDoubt?: boolean;
+  /** Only a request without `traffic` can have a gate. */
+  gate?: Gate;
 }
 
 /** What all calls of one client share. */
@@ -121,8 +125,8 @@ export class Session {
     let misses: Misses | undefined;
     let tryOptions = options;
     const cutoffs = this.#cutoffs;
-    let isInDoubt = false;
-    signal?.throwIfAborted();
+    let { isInDoubt = false } = options;
+    if (!isInDoubt) signal?.throwIfAborted();
     for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
       const [node, result] = await this.#tryOnce(commands, tryOptions, deadline, until);
       if (!(result instanceof Failure)) return result;
@@ -188,7 +192,7 @@ export class Session {
     deadline: number,
     until: number,
   ): Promise<[Node, unknown[] | Failure]> {
-    const [{ stream, signal }, cutoffs] = [options, this.#cutoffs];
+    const [{ stream, signal, gate }, cutoffs] = [options, this.#cutoffs];
     const place = new Place(this.#router, options, await this.#router.choose(stream, until, signal));
     if (!place.joinLane()) await place.takeSeats(deadline, until);
     const { node, lane } = place;
@@ -198,7 +202,9 @@ export class Session {
       if (place.isRefused) return [node, new Failure("CONNECTION", "all of maxConnections are in use")];
       if (begun >= until || signal?.aborted || cutoffs < this.#cutoffs)
         return [node, new Failure("CONNECTION", "the call had used up its time before this request")];
-      result = await (lane ? lane.send(commands[0] as Command, until, signal) : node.send(commands, until, signal));
+      result = await (lane
+        ? lane.send(commands[0] as Command, until, signal)
+        : node.send(commands, until, signal, gate));
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
       result = error;

@@ -257,6 +257,8 @@ describe("a client", () => {
     using lossy = new Client(`redis://127.0.0.1:${(proxy.address() as AddressInfo).port}`, { ...options, hooks });
     const error = await lossy.append(paid("aborted"), { signal: stop.signal }).catch((thrown) => thrown);
     ok(error instanceof UnknownOutcomeError);
+    await rejects(db.append(paid("aborted"), { ...error.retry, signal: stop.signal }), UnknownOutcomeError);
+    await rejects(db.append(paid("aborted"), { isInDoubt: true }), /needs the key/);
     deepEqual((await db.append(paid("aborted"), error.retry)).versions, [0]);
   });
 

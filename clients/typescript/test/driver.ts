@@ -35,6 +35,8 @@ const services = new Map<number, Payments>();
 const exporters = new Map<number, InMemorySpanExporter>();
 // The outcomes of repeated commands, by client and position, for `events_of`.
 const repeats = new Map<string, sierradb.Outcome>();
+// The options that repeat the appends whose outcome is unknown, by their keys.
+const doubts = new Map<string, sierradb.AppendOptions>();
 const calls = new Map<unknown, Call>();
 let numbers = 0;
 
@@ -238,6 +240,16 @@ function versionsOf({ versions, position }: sierradb.Appended) {
   return { $: "Versions", value: versions, position };
 }
 
+/** The suite's option `retry` names the key of an unknown outcome, which is then repeated as the manual says. */
+async function append(db: sierradb.Client, events: Json, { retry, ...options }: Json) {
+  try {
+    return await db.append(events, { ...options, ...doubts.get(retry) });
+  } catch (error) {
+    if (error instanceof sierradb.UnknownOutcomeError && error.retry) doubts.set(error.retry.key, error.retry);
+    throw error;
+  }
+}
+
 async function run(call: Call, request: Json): Promise<unknown> {
   const { args } = request;
   const options = { ...camelCase(request.options), signal: call.stop.signal };
@@ -271,7 +283,7 @@ async function run(call: Call, request: Json): Promise<unknown> {
       return call.iterate(db.read(args[0], { after: args[1] ?? undefined, ...options }), eventOf);
     case "append":
       for (const stream in options.expected) options.expected[stream] ??= "empty";
-      return versionsOf(await db.append(args, options));
+      return versionsOf(await append(db, args, options));
     case "decide": {
       const id = args[1] ?? options.commandId;
       const outcome = await db.decide((view) => call.callBack(view), { command: id && { id, scope: options.scope } });

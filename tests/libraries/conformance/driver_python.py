@@ -20,13 +20,15 @@ from driven import Driven
 from driver_models import Strange
 from driver_values import decode, encode, encode_error
 from payments import Payments
-from sierradb import Client, Outcome, Park, RetryLater, Snapshots, UnavailableError, Versions, contention
+from sierradb import Client, Outcome, Park, RetryLater, Snapshots, Versions, contention
 from sierradb.contention import STALL_S
+from sierradb.errors import UnavailableError, UnknownOutcomeError
 from sierradb.loops import SIGNAL_S
 
 inboxes, clients, stops, numbers = {}, {}, collections.defaultdict(threading.Event), itertools.count()
 writing, services, exporters, shutdowns, models = threading.Lock(), {}, {}, [], {}
 repeats = {}  # the outcomes of repeated commands, by client and position, for `events_of`
+doubts = {}  # the errors of appends whose outcome is unknown, by their keys
 
 
 def say(id, **line):
@@ -100,6 +102,17 @@ def tracing(client):
     return TracingHooks(provider)
 
 
+def append(db, events, options):
+    """The suite's option `retry` names the key of an unknown outcome, which is then repeated as the manual says."""
+    if earlier := doubts.get(options.pop("retry", None)):
+        events, options["key"] = earlier.events, earlier.key
+    try:
+        return db.append(*events, **options)
+    except UnknownOutcomeError as unknown:
+        doubts[unknown.key] = unknown
+        raise
+
+
 def result_of(client, do, args, options):
     db = clients[client]
     match do:
@@ -117,6 +130,8 @@ def result_of(client, do, args, options):
         case "shut_down_on_sigterm":
             shutdowns.append(lambda: db.shutdown(**options))
             return None
+        case "append":
+            return append(db, args, options)
         case "decide":
             outcome = db.decide(*args, **options)
             repeats.update({(client, outcome.position): outcome} if outcome.is_repeat else {})

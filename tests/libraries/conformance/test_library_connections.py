@@ -19,7 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from driver import RemoteClient
-from sierradb import NewEvent, UnavailableError
+from sierradb import Group, NewEvent, UnavailableError
 from sierradb.keys import partition_of
 from support.node import freeze, wait_for
 from support.proxy import Proxy
@@ -106,6 +106,25 @@ def test_a_stopped_bucket_holds_up_only_its_own_calls(connect, own_store, routes
                 assert len(list(db.read(stream, linearizable=False))) == 2  # no library pipelines this read
             assert not any(call.done() for call in waiting)
         assert all(call.result() for call in waiting)
+
+
+@pytest.mark.slow
+def test_a_worker_goes_on_while_a_bucket_can_t_tell_its_filter(connect, own_store):
+    """The worker's checks of its group get no answer from bucket 0. It must still handle the events of bucket 1, also
+    on a new connection. (Scenario 45.)"""
+    with own_store(1) as store, ThreadPoolExecutor() as threads:
+        store.start()
+        node, event, handled = store.nodes[0], NewEvent(streams_in(1, 1)[0], "E"), []
+        with Proxy(node.port, target_host=node.listen, certificate=store.certificate) as proxy, \
+                contextlib.closing(connect(store.url("127.0.0.1", proxy.port), socket_timeout=1)) as watched:
+            threads.submit(watched.work, Group("$ce-order", "g"), lambda view, one: handled.append(one))
+            (db := connect(*store.urls())).append(event)
+            wait_for("it is handled", lambda: handled)
+            with stopped(node.pid), stopped_bucket(store, 0):  # the supervisor would replace the bucket
+                checks = proxy.commands.count("XGROUP")
+                wait_for("a check is sent", lambda: proxy.commands.count("XGROUP") > checks)
+                db.append(event)
+                wait_for("the second is handled", lambda: len(handled) == 2)
 
 
 @pytest.mark.slow

@@ -34,17 +34,26 @@ def handled(db, group):
     return types
 
 
+def advice_of(refusal):
+    """Returns the command that the error names. TypeScript's and Java's drivers add the stack to the message."""
+    return shlex.split(str(refusal).partition("sierradb run ")[2].split("\n")[0].split(" [")[0])
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("stored, allowed, refused", FILTERS, ids=[stored for stored, *_ in FILTERS])
 def test_a_worker_starts_only_if_its_group_s_filter_covers_its_own(connect, store, name, stored, allowed, refused):
-    """(Scenario 27.)"""
+    """The filter that a refusal suggests lets that worker start, and all that could before. (Scenario 27.)"""
     db = connect(*store.urls("wide"))
     db.execute(["XGROUP", "CREATE", "$all", name, "$", *stored.split()])
     for wanted in allowed:
         assert handled(db, Group("$all", name, **wanted)) == [], wanted
     for wanted in refused:
-        with pytest.raises(ValueError, match="skips events that this worker asks for"):
+        with pytest.raises(ValueError, match="skips events that this worker asks for") as refusal:
             handled(db, Group("$all", name, **wanted))
+        db.execute(advice_of(refusal.value))
+        for one in wanted, *allowed:
+            assert handled(db, Group("$all", name, **one)) == [], (wanted, one)
+        db.execute(["XGROUP", "CONFIG", "$all", name, *stored.split()])
     db.execute(["XGROUP", "DESTROY", "$all", name])
 
 
@@ -59,10 +68,20 @@ def test_the_refusal_of_a_wider_filter_names_the_way_out(db, name, types):
     with pytest.raises(ValueError, match="Stop the group's older workers") as refusal:
         handled(db, new)
     assert db.execute(["XGROUP", "CONFIG", old.key, "g"]) == settings
-    # TypeScript's and Java's drivers add the stack to the message.
-    db.execute(shlex.split(str(refusal.value).partition("sierradb run ")[2].split("\n")[0].split(" [")[0]))
+    db.execute(advice_of(refusal.value))
     db.append(NewEvent(f"{name}-1", "Paid o'clock"), NewEvent(f"{name}-1", "Payment"))
     assert handled(db, new) == ["Paid o'clock", "Payment"]
+
+
+def test_the_suggested_filter_keeps_the_group_s_waiting_events(db, name):
+    """It lets no more through than the two filters do. (Scenario 27.)"""
+    old, new = (Group(f"$ce-{name}", "g", types=[kind]) for kind in ("Paid", "Refunded"))
+    handled(db, old)
+    db.append(*(NewEvent(f"{name}-1", kind) for kind in ("Paid", "Sent", "Refunded")))
+    with pytest.raises(ValueError, match="Another name makes a separate group") as refusal:
+        handled(db, new)
+    db.execute(advice_of(refusal.value))
+    assert handled(db, new) == ["Paid", "Refunded"]
 
 
 def test_a_filter_is_checked_also_after_a_creation_that_only_completes_a_group(db, connect, lossy, name):

@@ -3,6 +3,8 @@ each client library, and reaches nothing of another user.
 
 `connect` drives the library in another process. The node has these lines, and a copy of each for a neighbour."""
 
+import functools
+import itertools
 import re
 from pathlib import Path
 from typing import NamedTuple
@@ -83,6 +85,24 @@ def use_everything(db, user, name):
     return stream
 
 
+@functools.cache
+def overlap(first, second):
+    """Tells whether some name fits both patterns, whose only wildcard is `*`."""
+    if first.startswith("*"):
+        return overlap(first[1:], second) or (bool(second) and overlap(first, second[1:]))
+    if second.startswith("*"):
+        return overlap(second, first)
+    return first[:1] == second[:1] and (not first or overlap(first[1:], second[1:]))
+
+
+def test_no_name_fits_the_patterns_of_two_users():
+    assert overlap("command-*{order-*}", "command-*{acme}") and not overlap("command-*{globex}", "command-*{acme}")
+    users = [re.findall(r" ~(\S+)", line) for line in (*LINES, *map(of_neighbour, LINES))]
+    assert len(users) == 4 and all(users) and not re.search(r"[?\[\\]", "".join(LINES))
+    pairs = (pair for two in itertools.combinations(users, 2) for pair in itertools.product(*two))
+    assert [pair for pair in pairs if overlap(*pair)] == []
+
+
 def test_a_user_can_do_all_that_the_manual_says(connect, url, user, name):
     """An erasure takes the stream's snapshots along."""
     db = connect(url(user))
@@ -97,9 +117,10 @@ def test_a_user_reaches_nothing_of_its_neighbour(connect, url, user, name):
     neighbour = user.neighbour()
     stream = use_everything(theirs := connect(url(neighbour)), neighbour, name)
     home, marker, key = snapshots_of(stream), marker_of(name, stream), f"$ce-{neighbour.category}"
+    scope = None if user.name == "acme" else stream  # only a tenant has a pattern for markers
     with Client(url(neighbour), timeout=DEADLINE_S) as python:
-        repeats = [python.decide(lambda view: view.read(stream) and NewEvent(stream, "Sent"), name).is_repeat
-                   for _ in range(2)]
+        repeats = [python.decide(lambda view: view.read(stream) and NewEvent(stream, "Sent"), name, scope=scope)
+                   .is_repeat for _ in range(2)]
     assert repeats == [False, True]
     db, own = connect(url(user)), f"{user.category}-{name}"
     refused = [

@@ -18,6 +18,9 @@ public final class AppendOptions {
   /** The metadata that hooks added to the first try of an append that is now repeated. */
   Map<String, ?> added = Map.of();
 
+  /** An earlier call with the key may be stored, so a failure stays unknown. */
+  boolean isInDoubt;
+
   private String key;
 
   public AppendOptions() {}
@@ -42,6 +45,7 @@ public final class AppendOptions {
   /** With the same key, the same append is stored once, whoever repeats it. */
   public AppendOptions key(String key) {
     Checks.atLeast(1, "a key's length", key.length());
+    isInDoubt &= key.equals(this.key);
     this.key = key;
     return this;
   }
@@ -59,6 +63,7 @@ public final class AppendOptions {
     retry.expected.putAll(expected);
     retry.unless.addAll(unless);
     retry.added = new HashMap<>(metadata);
+    retry.isInDoubt = true;
     return retry;
   }
 }

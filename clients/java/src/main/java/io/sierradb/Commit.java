@@ -34,6 +34,7 @@ final class Commit<E> {
   private final List<Guard> guards;
   private final Words clauses = new Words();
   private boolean isCallersKey;
+  private boolean repeatsDoubtfulCall;
 
   /**
    * Encodes the guards and the events. {@code added} is metadata for each event. It throws if a
@@ -86,6 +87,7 @@ final class Commit<E> {
     Map<String, ?> added = options.key().isPresent() ? options.added : session.hooks.metadata();
     var commit = new Commit<>(codec, events, guards, added);
     commit.isCallersKey = options.key().isPresent();
+    commit.repeatsDoubtfulCall = options.isInDoubt;
     commit.key = options.key().orElse(commit.key);
     try {
       return commit.send(session, session.deadline());
@@ -142,6 +144,7 @@ final class Commit<E> {
             .about(near)
             .involves(this::streams)
             .writes(writes)
+            .inDoubt(repeatsDoubtfulCall)
             .by(deadline)
             .unless(() -> !retries);
     try {

@@ -43,6 +43,7 @@ final class Consumer {
   private final Session session;
   private final Group group;
   private final Loop loop;
+  private final FilterWatch watch;
   private final String name =
       "%.100s-%s-%.8s"
           .formatted(
@@ -57,6 +58,7 @@ final class Consumer {
     this.session = session;
     this.group = group;
     this.loop = loop;
+    watch = new FilterWatch(group);
   }
 
   Group.Terms setUp() {
@@ -71,7 +73,7 @@ final class Consumer {
   Optional<List<Delivery>> fetch(int count, Set<String> held, boolean blocks) {
     var words = new Words("XREADGROUP", "GROUP", group.name, name, "COUNT", count);
     words.addIf(blocks, "BLOCK", Cursor.BLOCK_MS).add(Event.ALL_FIELDS, "STREAMS", group.key, ">");
-    Request request = request(words);
+    Request request = request(words).through(watch);
     Reply entries;
     try {
       entries = request.send().at(0).at(1);

@@ -6,13 +6,15 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import java.util.ArrayList;
 import java.util.BitSet;
 import java.util.Iterator;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.regex.MatchResult;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /**
- * Tells whether a consumer group's filter lets through all events that a worker asks for.
+ * Tells whether a consumer group's filter lets through all events that a worker asks for, and
+ * widens it.
  *
  * <p>A filter has patterns for the names of streams, and items. An event passes if its stream fits
  * any pattern, and if it has one of the types and all of the tags of any item. What is left out
@@ -61,6 +63,25 @@ record Covering(List<String> patterns, List<Filter> items) {
     return wanted.items.stream().allMatch(this::coversItem)
         && wanted.patterns.stream()
             .allMatch(one -> patterns.stream().anyMatch(own -> coversPattern(own, one)));
+  }
+
+  /** Returns the words of a filter that covers both. There are none if every event passes. */
+  Words widened(Covering wanted) {
+    var typesByTags = new LinkedHashMap<List<String>, List<String>>();
+    for (Filter item : Stream.concat(items.stream(), wanted.items.stream()).toList()) {
+      typesByTags.merge(
+          union(item.tags(), List.of()),
+          item.types(),
+          (own, other) -> own.isEmpty() || other.isEmpty() ? List.of() : union(own, other));
+    }
+    var merged = new ArrayList<Filter>();
+    typesByTags.forEach((tags, types) -> merged.add(new Filter(types, tags)));
+    List<String> either = union(patterns, wanted.patterns);
+    return new Query("", merged, either.contains("*") ? List.of() : either, false).words();
+  }
+
+  private static List<String> union(List<String> first, List<String> second) {
+    return Stream.concat(first.stream(), second.stream()).distinct().sorted().toList();
   }
 
   private boolean coversItem(Filter wanted) {

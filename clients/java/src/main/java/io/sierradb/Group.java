@@ -134,20 +134,29 @@ public final class Group {
 
   /** Throws if the stored filter skips events that the worker asks for, and logs a wider one. */
   private void checkFilter(List<String> stored) {
-    List<String> wanted = filter.texts().toList();
-    if (!Covering.of(stored).covers(Covering.of(wanted))) {
-      var command =
-          new Words("XGROUP", "CONFIG", key, name, wanted.isEmpty() ? "NOFILTER" : filter);
-      throw new IllegalArgumentException(
-          "the filter of "
-              + this
-              + " skips events that this worker asks for. Stop the group's older workers, and then"
-              + " change it: sierradb run "
-              + command.texts().map(Group::forShell).collect(Collectors.joining(" ")));
-    }
-    if (!Set.copyOf(stored).equals(Set.copyOf(wanted))) {
+    requireCover(stored);
+    if (!Set.copyOf(stored).equals(filter.texts().collect(Collectors.toSet()))) {
       Session.LOG.warn("{} keeps its filter, so this worker may get further events", this);
     }
+  }
+
+  /** Throws if the stored filter skips wanted events, with the command that widens it. */
+  void requireCover(List<String> stored) {
+    Covering present = Covering.of(stored);
+    Covering wanted = Covering.of(filter.texts().toList());
+    if (present.covers(wanted)) {
+      return;
+    }
+    Words both = present.widened(wanted);
+    var command =
+        new Words("XGROUP", "CONFIG", key, name, both.bytes.isEmpty() ? "NOFILTER" : both);
+    throw new IllegalArgumentException(
+        "the filter of "
+            + this
+            + " skips events that this worker asks for. Another name makes a separate group. To"
+            + " keep this one, its workers must handle the events of both filters. Stop the"
+            + " group's older workers, and then widen it: sierradb run "
+            + command.texts().map(Group::forShell).collect(Collectors.joining(" ")));
   }
 
   private static String forShell(String word) {

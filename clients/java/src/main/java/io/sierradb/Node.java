@@ -43,6 +43,13 @@ final class Node {
     InetAddress locate(Node node, long until) throws Failure;
   }
 
+  /** Runs before each try of a request, on that try's connection. What it throws ends the try. */
+  interface Gate {
+    Gate OPEN = (connection, until) -> {};
+
+    void pass(Connection connection, long until) throws Failure;
+  }
+
   final Endpoint endpoint;
 
   /** The URL's host and port, for errors and hooks. */
@@ -110,6 +117,10 @@ final class Node {
 
   /** Makes one try, which ends by that time. */
   List<Object> send(List<Words> commands, long until) throws Failure {
+    return send(commands, until, Gate.OPEN);
+  }
+
+  List<Object> send(List<Words> commands, long until, Gate gate) throws Failure {
     Connection connection = take();
     try {
       if (!connection.isOpen()) {
@@ -117,6 +128,7 @@ final class Node {
         connection.open(locator.locate(this, lookupEnd), until);
         open.add(connection);
       }
+      gate.pass(connection, until);
       return connection.send(commands, until);
     } catch (Failure e) {
       onFailure(e);

@@ -48,6 +48,7 @@ final class Request {
   private boolean writes;
   private boolean isPooled = true;
   private boolean isRaw;
+  private Node.Gate gate = Node.Gate.OPEN;
   private BooleanSupplier isStopped = () -> false;
   private long deadline;
   private long until = Time.NEVER;
@@ -105,6 +106,17 @@ final class Request {
     return this;
   }
 
+  Request through(Node.Gate gate) {
+    this.gate = gate;
+    return this;
+  }
+
+  /** A request that repeats one whose outcome is unknown begins in doubt. */
+  Request inDoubt(boolean isInDoubt) {
+    hasLostReply = isInDoubt;
+    return this;
+  }
+
   /** Ends the retries, but no try that is under way. */
   Request unless(BooleanSupplier isStopped) {
     this.isStopped = isStopped;
@@ -154,7 +166,7 @@ final class Request {
       if (Time.now() >= until || Time.isInterrupted()) {
         throw new Failure("CONNECTION", "the call had used up its time before this request", false);
       }
-      return node.send(commands, until);
+      return node.send(commands, until, gate);
     } catch (Failure failure) {
       error = failure.code;
       if (error.equals("CONNECTION")) {

@@ -1,6 +1,9 @@
 package io.sierradb;
 
-/** No node could serve the request before the deadline. Nothing was stored, so try again later. */
+/**
+ * No node could serve the request before the deadline. This call has stored nothing, so try again
+ * later.
+ */
 public final class UnavailableException extends SierraException {
   private static final long serialVersionUID = 1;
 

@@ -27,6 +27,7 @@ import io.sierradb.Payload;
 import io.sierradb.RetryLaterException;
 import io.sierradb.Snapshots;
 import io.sierradb.UnavailableException;
+import io.sierradb.UnknownOutcomeException;
 import io.sierradb.View;
 import io.sierradb.opentelemetry.TracingHooks;
 import java.io.BufferedReader;
@@ -67,6 +68,8 @@ public final class Driver {
   private final Map<JsonNode, Call> calls = new ConcurrentHashMap<>();
   // The outcomes of repeated commands, by client and position, for "events_of".
   private final Map<String, Outcome<?>> repeats = new ConcurrentHashMap<>();
+  // The options that repeat the appends whose outcome is unknown, by their keys.
+  private final Map<String, AppendOptions> doubts = new ConcurrentHashMap<>();
   private final Map<JsonNode, Payments> services = new ConcurrentHashMap<>();
   private final Map<JsonNode, InMemorySpanExporter> exporters = new ConcurrentHashMap<>();
   private final Models models = new Models();
@@ -301,7 +304,14 @@ public final class Driver {
       }
       option("unless").map(Values::query).ifPresent(options::unless);
       option("key").map(JsonNode::asString).ifPresent(options::key);
-      return versionsOf(db.append(list(args, Values::newEvent), options));
+      // The suite's option "retry" names the key of an unknown outcome, which is then repeated.
+      AppendOptions chosen = option("retry").map(key -> doubts.get(key.asString())).orElse(options);
+      try {
+        return versionsOf(db.append(list(args, Values::newEvent), chosen));
+      } catch (UnknownOutcomeException e) {
+        e.retry().ifPresent(retry -> doubts.put(retry.key().orElseThrow(), retry));
+        throw e;
+      }
     }
 
     Object decide(Client<Payload> db) throws Exception {
