@@ -25,11 +25,12 @@ from .effects import Call, Operation, Sleep, Wait
 from .errors import RefusedError, RestoredError
 from .loops import Ending, Stop
 from .model import Erasure, Event, Word
+from .model_guard import Guard
 from .model_source import Page, Source
 from .model_table import Row, Table
 from .projecting import position_of
 from .reading import BLOCK_MS, PAGE_EVENTS, logger
-from .sql import MisuseError, WatchedCursor, call
+from .sql import MisuseError, call
 
 FIRST_BATCH_EVENTS = 100
 PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 5.0
@@ -173,20 +174,20 @@ class Instance:
         self._is_in_batch, item = True, None
         try:
             cursor = yield from call(link.connection.cursor)
-            watched = WatchedCursor(cursor) if link.database.links.is_async else None
+            guard = Guard(link)
+            sql = guard.wrap(cursor)
             for item in [None] if row.is_new else page.items:
                 if item is None:
-                    result = yield Call(handlers.setup, None, (watched or cursor,), is_isolated=True)
+                    result = yield Call(handlers.setup, None, (sql,), is_isolated=True)
                 else:
                     handler = handlers.erase if isinstance(item, Erasure) else handlers.apply
-                    result = yield Call(handler, None, (watched or cursor, item), is_isolated=True)
-                if result is not None and result is not cursor:
+                    result = yield Call(handler, None, (sql, item), is_isolated=True)
+                has_committed = guard.end_handler()
+                if result is not None and result is not sql:
                     check_result(result)
-                if watched:
-                    watched.check_awaited()
                 if loop.is_stopped and time.monotonic() >= loop.cutoff:
                     return
-                if link.is_in_transaction() is False:
+                if has_committed:
                     yield from table.reclaim(mark)
             item = None
             yield from call(cursor.close)  # In SQLite, a query that a handler hasn't read to its end keeps a lock.
@@ -197,18 +198,25 @@ class Instance:
         self._is_in_batch = False
 
     def _fail(self, row: Row, mark: str, page: Page, item: Event | Erasure | None, error: Exception) -> Operation[None]:
-        """Rolls a failed batch back. If other items precede the failing one, the next batch has only those. Otherwise
-        the failure is recorded. Only an event's position is, because an erasure must never be skipped."""
-        place = "in its transaction" if not row.is_new else "in `setup`"
+        """Rolls a failed batch back, and narrows the next one. If that isn't possible, the failure is recorded.
+
+        After a handler's error, the next batch has only the earlier items. An error after the handlers, as of a
+        deferred constraint, names no item, so the batch is halved until it is one transaction of the store. Only an
+        event's position is recorded, because an erasure must never be skipped, and only if no other can be at fault."""
         if item:
             place = f"at the {'erasure' if isinstance(item, Erasure) else 'event'} {item.position}, of {item.stream}"
+            count = sum(one.position < item.position for one in page.rows)
+            suspects = [item.position] * isinstance(item, Event)
+        else:
+            count, suspects = min(self._count, len(page.rows)) // 2, page.suspects
+            events = f", with the events {suspects}" if suspects and not count else ""
+            place = "in `setup`" if row.is_new else f"in its transaction{events}"
         logger.error("the read model %s has failed %s", self._name, place, exc_info=error)
         yield from self.table.link.rollback()  # It raises if the connection is lost, which is no item's failure.
-        earlier = sum(one.position < item.position for one in page.rows) if item else 0
-        if 0 < earlier < self._count:
-            self._count, self._is_caught_up = earlier, False
+        if 0 < count < self._count:
+            self._count, self._is_caught_up = count, False
             return
-        yield from self.table.note_failure(row, mark, error, item.position if isinstance(item, Event) else None)
+        yield from self.table.note_failure(row, mark, error, suspects[0] if len(suspects) == 1 else None)
         raise BatchError from error
 
     def _stand_by(self, row: Row) -> Operation[None]:

@@ -26,6 +26,11 @@ class Page(NamedTuple):
     checkpoint: str
     has_more: bool
 
+    @property
+    def suspects(self) -> list[int]:
+        """The positions of the events that may be skipped if the page's commit fails. An erasure's page has none."""
+        return [] if any(isinstance(item, Erasure) for item in self.items) else [item.position for item in self.items]
+
 
 class Source:
     """A model's key and filter. Their `digest` is the same in all libraries, whatever the order within a list."""

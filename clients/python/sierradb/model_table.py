@@ -4,6 +4,9 @@ All libraries use the same table and values. The row's checkpoint is "new" until
 full checkpoint. Within a batch's transaction it is a mark: "torn-" and a random text. Only a handler's own commit can
 make a mark visible to others. The source is a digest of the model's key and filter.
 
+The table is the one in the connection's current schema, where `setup` creates the model's tables too. Each statement
+names that schema, since a bare name would also find the table of a later one in the search path.
+
 The statements have no parameters, whose syntax differs between drivers. `literal` admits only text that needs no
 escaping. The methods are generators, whose driver calls the application's SQL driver."""
 
@@ -17,8 +20,12 @@ from .effects import Operation
 from .projecting import position_of
 from .sql import Database, Link, MisuseError
 
-CREATE = """CREATE TABLE IF NOT EXISTS sierradb_models (name varchar(64) PRIMARY KEY, source varchar(64),
+CREATE = """CREATE TABLE IF NOT EXISTS {} (name varchar(64) PRIMARY KEY, source varchar(64),
     checkpoint varchar(128), moved_ms bigint, failure varchar(128), failed_at bigint, skipped text)"""
+CURRENT_SCHEMA = "SELECT pg_catalog.quote_ident(current_schema())"
+LATER_SCHEMAS = """SELECT quote_ident(nspname) FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+    WHERE relname = 'sierradb_models' AND nspname = ANY(current_schemas(false)) AND nspname <> current_schema()
+    AND has_table_privilege(pg_class.oid, 'SELECT')"""
 NEW, MARK = "new", "torn-"
 NO_FAILURE = "failure = NULL, failed_at = NULL"
 NAME_CHARACTERS, NAME_LENGTH_MAX = r"A-Za-z0-9_.@\-", 64
@@ -91,12 +98,18 @@ class Table:
         assert self._link
         return self._link
 
-    def connect(self) -> Operation[None]:
-        """Opens a new link."""
-        self._link = yield from self._database.connect()
+    @property
+    def _table(self) -> str:
+        return f"{self.link.schema}.sierradb_models" if self.link.schema else "sierradb_models"
 
-    def read(self) -> Operation[Row | None]:
-        """Returns the row, or None if the model has never run. No transaction stays open."""
+    def connect(self, timeout_s: float | None = None) -> Operation[None]:
+        """Opens a new link."""
+        self._link = yield from self._database.connect(timeout_s)
+
+    def read(self, timeout_s: float | None = None) -> Operation[Row | None]:
+        """Returns the row, or None if the model has never run. No transaction stays open.
+
+        The timeout limits the wait for a pool's connection."""
         if not self._link and (idle := self._database.take_idle()):
             self._link = idle
             try:
@@ -104,7 +117,7 @@ class Table:
             except Exception:  # The server may have dropped the idle connection.
                 yield from self.close()
         if not self._link:
-            yield from self.connect()
+            yield from self.connect(timeout_s)
         return (yield from self._select())
 
     def release(self) -> Operation[None]:
@@ -123,10 +136,10 @@ class Table:
     def probe(self) -> Operation[None]:
         """Proves that the link has transactions: a row that is inserted and rolled back must be gone."""
         name = literal(f"probe {os.urandom(8).hex()}")
-        yield from self.link.execute(f"INSERT INTO sierradb_models (name) VALUES ({name})")
+        yield from self.link.execute(f"INSERT INTO {self._table} (name) VALUES ({name})")
         yield from self.link.rollback()
-        if (yield from self.link.select(f"SELECT name FROM sierradb_models WHERE name = {name}")):
-            yield from self.link.execute(f"DELETE FROM sierradb_models WHERE name = {name}")
+        if (yield from self.link.select(f"SELECT name FROM {self._table} WHERE name = {name}")):
+            yield from self.link.execute(f"DELETE FROM {self._table} WHERE name = {name}")
             yield from self.link.commit()
             raise MisuseError("a read model needs transactions: `connect` must return a connection without autocommit")
 
@@ -134,7 +147,7 @@ class Table:
         """Adds the row of a new model. It fails if another instance has just done that."""
         values = ", ".join(map(literal, (self._name, self._source, NEW)))
         yield from self._begin()
-        yield from self.link.execute(f"INSERT INTO sierradb_models VALUES ({values}, 0, NULL, NULL, '')")
+        yield from self.link.execute(f"INSERT INTO {self._table} VALUES ({values}, 0, NULL, NULL, '')")
         yield from self.link.commit()
 
     def claim(self, row: Row) -> Operation[str | None]:
@@ -153,7 +166,7 @@ class Table:
         yield from self.link.commit()
 
     def reclaim(self, mark: str) -> Operation[None]:
-        """Locks the row again after a handler's commit, or raises after its rollback.
+        """Locks the row again after a handler's commit.
 
         Without the mark, nothing would show what a later handler of the batch commits."""
         yield from self._begin()
@@ -167,31 +180,64 @@ class Table:
         condition = unchanged(row, row.checkpoint, *[mark] * row.is_new)
         yield from self._change(f"checkpoint = {literal(row.checkpoint)}, {columns}", condition)
 
-    def skip(self, position: int) -> Operation[bool]:
-        """Records that the event is left out. Returns False unless the model is failing at it."""
+    def skip(self, position: int, row: Row | None = None) -> Operation[bool]:
+        """Records that the event is left out. Returns False unless the model is failing at it, or after this row."""
         columns = f"skipped = skipped || ' {position:d}', {NO_FAILURE}"
-        return self._change(columns, f"failed_at = {position:d}")
+        return self._change(columns, unchanged(row, row.checkpoint) if row else f"failed_at = {position:d}")
 
     def reset(self) -> Operation[bool]:
         """Makes the row that of a new model. Returns False if there is none."""
         return self._change(f"checkpoint = {literal(NEW)}, {NO_FAILURE}, skipped = ''", "1 = 1")
 
     def _select(self) -> Operation[Row | None]:
-        link, select = self.link, f"SELECT {', '.join(Row._fields)} FROM sierradb_models {self._where}"
+        link = self.link
+        if link.schema is None:
+            link.schema = yield from self._current_schema()
+        select = f"SELECT {', '.join(Row._fields)} FROM {self._table} {self._where}"
         try:
             rows = yield from link.select(select)
         except Exception:  # The table may be missing. Each driver has its own error for that.
             yield from link.rollback()
+            rows = None
+        if not rows:
+            yield from self._refuse_namesake()
+        if rows is None:
             rows = yield from self._create_and(select)
         row = Row(*rows[0]) if rows else None
         if row and row.source != self._source:
             raise MisuseError(f"{self._name} was built with another key or filter: give the new model a new name")
         return row
 
+    def _current_schema(self) -> Operation[str]:
+        """Returns the schema in which the link creates tables. Empty unless the database is PostgreSQL or SQLite."""
+        if self.link.is_sqlite:
+            return "main"
+        try:
+            [[schema]] = yield from self.link.select(CURRENT_SCHEMA)
+        except Exception:
+            if self.link.libpq_status() is not None:
+                raise
+            yield from self.link.rollback()
+            return ""
+        if schema is None:
+            raise MisuseError(f"{self._name} has no schema: its search_path names none that exists and may be used")
+        return str(schema)
+
+    def _refuse_namesake(self) -> Operation[None]:
+        """Refuses a new model if a later schema has one of its name, whose tables the handlers would find."""
+        if self.link.is_sqlite or not self.link.schema:
+            return
+        for [schema] in (yield from self.link.select(LATER_SCHEMAS)):
+            if (yield from self.link.select(f"SELECT name FROM {schema}.sierradb_models {self._where}")):
+                raise MisuseError(
+                    f"{self._name} is a model of the schema {schema}, but the current schema is {self.link.schema}: "
+                    f"put {schema} first in search_path, take it out, or give this model another name"
+                )
+
     def _create_and(self, select: str) -> Operation[list[list[Any]]]:
         """Creates the table, and repeats the query. Another instance may create the table at the same moment."""
         try:
-            yield from self.link.execute(CREATE)
+            yield from self.link.execute(CREATE.format(self._table))
             yield from self.link.commit()
         except Exception:
             yield from self.link.rollback()
@@ -213,7 +259,7 @@ class Table:
                 self._has_limit = False
 
     def _update(self, columns: str, condition: str) -> Operation[bool]:
-        statement = f"UPDATE sierradb_models SET {columns} {self._where} AND {condition}"
+        statement = f"UPDATE {self._table} SET {columns} {self._where} AND {condition}"
         return (yield from self.link.execute(statement)) == 1
 
     def _replace_mark(self, mark: str, columns: str) -> Operation[None]:

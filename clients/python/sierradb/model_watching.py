@@ -31,8 +31,8 @@ class ModelStatus(NamedTuple):
     """How a read model is doing.
 
     `lag` is the age in seconds of the first item that waits, and None if the model needs `reset`. `position` is that of
-    its checkpoint. `failure` is the class of the last batch's error, and `failed_at` the position of the event for
-    which `apply` has raised it. `skipped` has the positions that `skip` has taken."""
+    its checkpoint. `failure` is the class of the last batch's error, and `failed_at` the position of the event that
+    has caused it, if that is known. `skipped` has the positions that `skip` has taken."""
 
     state: Literal["current", "behind", "stalled", "failing", "restored", "torn"]
     lag: float | None
@@ -95,7 +95,7 @@ class Watcher:
             row, outage = None, None
             try:
                 position = position or int((yield from self._source.session.ask("EPOSITION", **self._by(until))))
-                row = yield from self._look(table, begun_at)
+                row = yield from self._look(table, begun_at, until)
                 if row and row.position >= position:
                     yield from self._source.confirm(row.checkpoint, **self._by(until))
                     return
@@ -116,22 +116,36 @@ class Watcher:
         return (yield from self._status_of(row or Row(), None))
 
     def skip(self, table: Table, position: int) -> Operation[None]:
-        """Leaves out the event at which the model is failing."""
+        """Leaves out the event at which the model is failing, or one of a transaction whose commit fails."""
         if not isinstance(position, int) or not 0 <= position < 2**63:
             raise MisuseError(f"expected the position `status().failed_at`, not {position!r:.100}")
-        if not ((yield from table.read()) and (yield from table.skip(position))):
-            raise MisuseError(f"{self._name} isn't failing at the event {position}: see `status().failed_at`")
+        row = yield from table.read()
+        suspects = (yield from self._suspects(row)) if row else []
+        if not (row and (yield from table.skip(position, row if position in suspects else None))):
+            hint = f"its commit fails with the events {suspects}" if suspects else "see `status().failed_at`"
+            raise MisuseError(f"{self._name} isn't failing at the event {position}: {hint}")
 
     def reset(self, table: Table) -> Operation[None]:
         """Makes the instances run `setup` again. The update waits for a batch that is under way."""
         if not ((yield from table.read()) and (yield from table.reset())):
             raise MisuseError(f"this database has no read model {self._name}: check the name, or call `start`")
 
+    def _suspects(self, row: Row) -> Operation[list[int]]:
+        """Returns the events of the store's next transaction, if the model is failing there at no known event."""
+        if not row.failure or row.failed_at is not None or row.is_new or row.is_torn:
+            return []
+        after, skips, session = row.checkpoint, set(row.skips), self._source.session
+        while True:
+            page = yield from self._source.page(after, skips, "COUNT", 1, "WHOLE", deadline=session.deadline())
+            if page.items or not page.has_more:
+                return page.suspects
+            after = page.checkpoint
+
     def _by(self, until: float) -> dict[str, Any]:
         """Returns the option that ends a request to the store by this time."""
         return {"deadline": max(min(until, self._source.session.deadline()), time.monotonic() + REQUEST_S_MIN)}
 
-    def _look(self, table: Table, since: float) -> Operation[Row | None]:
+    def _look(self, table: Table, since: float, until: float) -> Operation[Row | None]:
         """Returns the row as it was at some time after `since`, or None if that isn't known yet."""
         pid, own = os.getpid(), Look(time.monotonic(), Future())
         while (look := self._looks.setdefault(pid, own)) is not own:
@@ -143,7 +157,7 @@ class Watcher:
             own = Look(time.monotonic(), own.row)
         row = None
         try:
-            row = (yield from table.read()) or Row()
+            row = (yield from table.read(max(until - time.monotonic(), REQUEST_S_MIN))) or Row()
             yield from table.release()
             return row
         finally:

@@ -23,7 +23,7 @@ from .filters import Filter
 from .loops import Stop
 from .model import Batch, Erasure, Event, Word
 from .nodes import as_map
-from .reading import ALL_FIELDS, BLOCK_MS, PAGE_EVENTS, STREAM_FIELDS, is_ordered, logger
+from .reading import ALL_FIELDS, BLOCK_MS, ORDERED_PREFIXES, PAGE_EVENTS, STREAM_FIELDS, is_ordered, logger
 from .session import Session
 
 NOW = "now"
@@ -53,6 +53,8 @@ def check_key(key: str) -> None:
             f"a projection reads one key, not a {type(key).__name__}. For several categories or types, read $all "
             'with a filter, such as match=["order-*", "invoice-*"] or types=["Placed", "Paid"]'
         )
+    if key in ORDERED_PREFIXES:
+        raise ValueError(f"the key {key!r} lacks a name after its hyphen. To read all events, use $all")
     if not is_ordered(key):
         raise ValueError(f"a projection reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not {key!r}")
 

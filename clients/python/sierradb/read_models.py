@@ -118,7 +118,9 @@ class ReadModel:
         return self._use(self._definition.watcher.status)
 
     def skip(self, position: int) -> None:
-        """Leaves out the event at `status().failed_at`, and records that. Raises ValueError for any other."""
+        """Leaves out the event at `status().failed_at`, and records that. Raises ValueError for any other.
+
+        If the commit of several events fails, `failed_at` is None, and any one of them can be left out."""
         self._use(self._definition.watcher.skip, position)
 
     def reset(self) -> None:

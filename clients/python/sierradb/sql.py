@@ -9,6 +9,7 @@ idle, since connecting to a server takes longer than a wait for a read model. A 
 pool's connection, such as the result of psycopg_pool's `pool.connection()`."""
 
 import contextlib
+import functools
 import inspect
 import os
 from collections.abc import Callable, Mapping
@@ -19,7 +20,7 @@ from .effects import Call, Operation
 from .session import Session
 
 CONNECTION_METHODS = "cursor", "commit", "rollback", "close"
-LIBPQ_IN_TRANSACTION = 2, 3  # its statuses INTRANS and INERROR
+LIBPQ_IDLE, LIBPQ_INTRANS, LIBPQ_INERROR = 0, 2, 3  # its statuses of a transaction
 
 
 class MisuseError(ValueError, TypeError):
@@ -31,43 +32,6 @@ def call(function: Callable[..., Any], *arguments: Any) -> Operation[Any]:
     return (yield Call(function, None, arguments))
 
 
-class WatchedCursor:
-    """Stands for an asynchronous cursor, and notices a statement that a handler hasn't awaited.
-
-    Such a statement never runs, and the checkpoint would pass its event all the same."""
-
-    _cursor: Any
-    _begun: list[Any]
-
-    def __init__(self, cursor: Any) -> None:
-        vars(self).update(_cursor=cursor, _begun=[])
-
-    def __getattr__(self, name: str) -> Any:
-        found = getattr(self._cursor, name)
-        if not inspect.iscoroutinefunction(found):
-            return found
-
-        def begin(*arguments: Any, **options: Any) -> Any:
-            self._begun.append(coroutine := found(*arguments, **options))
-            return coroutine
-
-        vars(self)[name] = begin  # The next call skips this lookup.
-        return begin
-
-    def __setattr__(self, name: str, value: Any) -> None:
-        setattr(self._cursor, name, value)
-
-    def __aiter__(self) -> Any:
-        return aiter(self._cursor)
-
-    def check_awaited(self) -> None:
-        """Raises TypeError unless all calls since the last check have run to their end."""
-        while self._begun:
-            if (coroutine := self._begun.pop()).cr_frame:  # A coroutine that has ended has no frame.
-                coroutine.close()
-                raise TypeError(f"the handler hasn't awaited {coroutine.__name__}: make it `async`, and add `await`")
-
-
 class Link:
     """One open connection, with a cursor for the library's own statements."""
 
@@ -75,14 +39,22 @@ class Link:
         self.database, self.connection, self.lender = database, connection, lender
         self.is_sqlite = hasattr(connection, "executescript")
         self._libpq = getattr(connection, "pgconn", None) or getattr(connection, "info", None)  # of psycopg 3 or 2
+        self.schema: str | None = None  # the current one as SQL, once it is known. Empty if the database doesn't tell.
         self._cursor: Any = None
 
-    def is_in_transaction(self) -> bool | None:
-        """Tells whether a transaction is open, or returns None if the driver doesn't say."""
+    def is_idle(self) -> bool:
+        """Tells whether the driver says that no transaction is open."""
         if self.is_sqlite:
-            return getattr(self.connection, "in_transaction", None)
-        status = getattr(self._libpq, "transaction_status", None)
-        return None if status is None else status in LIBPQ_IN_TRANSACTION
+            return not getattr(self.connection, "in_transaction", True)
+        return self.libpq_status() == LIBPQ_IDLE
+
+    def is_aborted(self) -> bool:
+        """Tells whether PostgreSQL has aborted the open transaction."""
+        return self.libpq_status() == LIBPQ_INERROR
+
+    def libpq_status(self) -> int | None:
+        """Returns the status of the transaction, or None unless the driver uses PostgreSQL's libpq."""
+        return getattr(self._libpq, "transaction_status", None)
 
     def execute(self, statement: str) -> Operation[int]:
         """Executes a statement without parameters, and returns the number of rows that it has changed."""
@@ -153,11 +125,16 @@ class Database:
                 f"`pool.connection`, not a {type(connect).__name__}"
             )
         self.links, self._connect = links, connect
+        is_of_pool = hasattr(getattr(connect, "__self__", None), "putconn")
+        self._takes_timeout = is_of_pool and "timeout" in inspect.signature(connect).parameters
         self._idle: dict[int, Link] = {}  # by process, because a forked one must neither use nor close its parent's
 
-    def connect(self) -> Operation[Link]:
-        """Opens a link. A connection that is refused stays untouched, since the application may be using it."""
-        connection = yield from call(self._connect)
+    def connect(self, timeout_s: float | None = None) -> Operation[Link]:
+        """Opens a link. A connection that is refused stays untouched, since the application may be using it.
+
+        Only a method of psycopg's pool can be given the timeout."""
+        options = {"timeout": timeout_s} if timeout_s and self._takes_timeout else {}
+        connection = yield from call(functools.partial(self._connect, **options))
         is_async = self.links.is_async
         lender: Any = None
         if not is_async and (inspect.isawaitable(connection) or hasattr(connection, "__aenter__")):
@@ -176,7 +153,7 @@ class Database:
         link = Link(self, connection, lender)
         if self.links.open.setdefault(id(connection), link) is not link:
             raise MisuseError("`connect` has returned a connection that is in use: it must open a new one each time")
-        if not link.is_sqlite and link.is_in_transaction():  # sqlite3's autocommit=False always keeps one open
+        if link.libpq_status() in (LIBPQ_INTRANS, LIBPQ_INERROR):  # sqlite3's autocommit=False always keeps one open
             self.forget(link)
             raise MisuseError("`connect` has returned a connection within a transaction: commit what it has executed")
         if is_async and not inspect.iscoroutinefunction(connection.commit):

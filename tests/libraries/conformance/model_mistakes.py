@@ -15,6 +15,7 @@ FINDERS = {
     "M4 a frozen instance keeps its lock": "frozen_instance",
     "M5 any event can be skipped": "waits_for_a_person and embedded",
     "M5 a failure is skipped by itself": "waits_for_a_person and embedded",
+    "M5 a failing commit holds back earlier items": "holds_back_only_later",
     "M6 a pattern hides erasures": "every_filter and patterns",
     "M6 an erased event is applied": "every_filter and category",
     "M7 a changed filter is taken": "changed_filter and embedded",
@@ -24,6 +25,7 @@ FINDERS = {
     "M10 no rollback at the cutoff": "rolls_back_the_batch and embedded and too",
     "M11 a resting row is a stall": "lag_needs_no_instance and embedded",
     "M13 a projection ignores its filter": "take_the_filters and tags",
+    "M15 the row of another schema": "its_own_row and schema",
 }
 
 
@@ -47,6 +49,7 @@ PYTHON = with_finders({
     "M5 a failure is skipped by itself": (
         "model_instance", "        raise BatchError", "        yield from self.table.skip(item.position)\n"
         "        raise BatchError"),
+    "M5 a failing commit holds back earlier items": ("model_instance", "min(self._count, len(page.rows)) // 2", "0"),
     "M6 a pattern hides erasures": ("filters", "WILDCARD.split(pattern)[0]", "pattern"),
     "M6 an erased event is applied": ("model_source", "item.is_erased", "False"),
     "M7 a changed filter is taken": ("model_table", "row.source != self._source", "False"),
@@ -59,6 +62,7 @@ PYTHON = with_finders({
     "M10 no rollback at the cutoff": ("model_instance", "time.monotonic() >= loop.cutoff", "False"),
     "M11 a resting row is a stall": ("model_watching", "min(lag, time.time()", "max(lag, time.time()"),
     "M13 a projection ignores its filter": ("projecting", "*self._filter.words,", ""),
+    "M15 the row of another schema": ("model_table", "{self.link.schema}.sierradb_models", "sierradb_models"),
 })
 
 TYPESCRIPT = with_finders({
@@ -76,9 +80,11 @@ TYPESCRIPT = with_finders({
     "M5 a failure is skipped by itself": (
         "model-runner", "    const handler = !call",
         "    await this.#change(driver, this.model.table.skip(item.position));\n    const handler = !call"),
+    "M5 a failing commit holds back earlier items": (
+        "model-runner", "Math.floor(Math.min(this.#count, size) / 2)", "0"),
     "M6 a pattern hides erasures": ("selection", r'pattern.replace(/[*?[\\].*/s, "")', "pattern"),
     "M6 an erased event is applied": ("model-runner", 'item.type !== "$erased"', "true"),
-    "M7 a changed filter is taken": ("model-table", "row.source !== this.#source", "false"),
+    "M7 a changed filter is taken": ("model-table", "row.source !== this.source", "false"),
     "M8 a restore deletes the rows": (
         "model-runner", "        this.#report(error);",
         "        if (error instanceof RestoredError)\n"
@@ -88,6 +94,7 @@ TYPESCRIPT = with_finders({
     "M10 no rollback at the cutoff": ("model-runner", ", cutoff: this.loop.cutoff.signal", ""),
     "M11 a resting row is a stall": ("read-model", "Math.min(lagMs,", "Math.max(lagMs,"),
     "M13 a projection ignores its filter": ("projecting", "new Selection(key, options,", "new Selection(key, {},"),
+    "M15 the row of another schema": ("model-table", "`${schema}.sierradb_models`)", '"sierradb_models")'),
 })
 
 JAVA = with_finders({
@@ -103,8 +110,9 @@ JAVA = with_finders({
     "M3 a lost mark goes unnoticed": ("ModelRun", "table.replace(marked, row.movedTo", "table.overwrite(row.movedTo"),
     "M4 no fence": ("ModelRun", "table.lock(row, marked)", "table.overwrite(marked)"),
     "M4 a frozen instance keeps its lock": ("ModelTable", 'timeout = " + ms', 'timeout = 0"'),
-    "M5 any event can be skipped": ("ReadModel", "row.failedAt() == null || row.failedAt() != position", "false"),
+    "M5 any event can be skipped": ("ReadModel", "!suspects.contains(position)", "false"),
     "M5 a failure is skipped by itself": ("ModelRun", "row.failing(thrown, position)", "row.skipping(position)"),
+    "M5 a failing commit holds back earlier items": ("ModelRun", "Math.min(count, page.rows().size()) / 2", "0"),
     "M6 a pattern hides erasures": ("Selection", r'one.split("[*?\\[\\\\]", 2)[0]', "one"),
     "M6 an erased event is applied": ("ModelFeed", "event.isErased()", "false"),
     "M7 a changed filter is taken": ("ModelTable", "!address.source.equals(rows.getString(1))", "false"),
@@ -117,4 +125,5 @@ JAVA = with_finders({
         "ModelRun", "table.abort();", "try { table.sql.commit(); } catch (SQLException e) {}"),
     "M11 a resting row is a stall": ("ReadModel", "Math.min(lagMs,", "Math.max(lagMs,"),
     "M13 a projection ignores its filter": ("Projection", ".add(selection.words())", ""),
+    "M15 the row of another schema": ("ModelTable", "table = tableIn(schema);", ""),
 })

@@ -7,6 +7,7 @@ event, and `seen(sql)` returns their payloads. `embedded` is a SQLite file, and 
 import asyncio
 import contextlib
 import functools
+import itertools
 import os
 import sqlite3
 import threading
@@ -261,9 +262,37 @@ async def insert_and_return(sql, event):
     return insert(sql, event)
 
 
+async def insert_on_the_result(sql, event):
+    insert(await sql.execute("SELECT 1"), event)
+
+
+async def insert_on_the_connection(sql, event):
+    insert(sql.connection, event)
+
+
+async def insert_on_another_cursor(sql, event):
+    async with sql.connection.cursor() as cursor:
+        insert(cursor, event)
+
+
+async def copy_later(sql, event):
+    async with sql.copy("COPY seen FROM STDIN") as copy:
+        copy.write_row([event.text])
+
+
+async def never_stream(sql, event):
+    sql.stream("INSERT INTO seen VALUES ('a') RETURNING payload")
+
+
+OF_PSYCOPG = insert_on_the_connection, insert_on_another_cursor, copy_later, never_stream
+
+
 @slow
-@pytest.mark.parametrize("apply", [lambda sql, event: [insert(sql, event)].clear(), insert_later, insert_and_return],
-                         ids=["plain", "async", "returned"])
+@pytest.mark.parametrize(("sql", "apply"), [
+    *itertools.product(["embedded", "pg"], [lambda sql, event: [insert(sql, event)].clear(), insert_later,
+                                            insert_and_return, insert_on_the_result]),
+    *itertools.product(["pg"], OF_PSYCOPG),
+], indirect=["sql"])
 def test_a_statement_that_is_not_awaited_fails_its_event(in_asyncio, define, sql, add, apply):
     """The statement never runs. A handler that awaits it, or a plain one that returns it, then gets the event."""
     position = add("a").position
@@ -297,6 +326,32 @@ def test_an_asynchronous_handler_can_query(in_asyncio, define, sql, add):
 
     in_asyncio(main)
     assert seen(sql) == ["a0", "b1"]
+
+
+@slow
+def test_a_handler_can_use_all_of_psycopg(in_asyncio, define, pg, add):
+    import psycopg
+    from psycopg.sql import Literal
+
+    async def apply(sql, event):
+        assert isinstance(sql, psycopg.AsyncCursor) and isinstance(sql.connection, psycopg.AsyncConnection)
+        async with sql.copy("COPY seen FROM STDIN") as copy:
+            await copy.write_row(["copied"])
+        async with sql.connection.transaction() as savepoint:
+            await insert(sql, event)
+            raise psycopg.Rollback(savepoint)
+        [[text]] = [row async for row in sql.stream("SELECT 'streamed'")]
+        async with sql.connection.pipeline(), psycopg.AsyncClientCursor(sql.connection) as cursor:
+            await cursor.execute(f"INSERT INTO seen VALUES ({Literal(text).as_string(sql)})")
+        await asyncio.gather(insert(sql.connection, event), asyncio.create_task(insert(sql, event)))
+
+    async def main(db):
+        model = define(db, connector(pg, is_async=True), apply=apply)
+        model.start()
+        await model.wait_for(add("a"), DEADLINE_S)
+
+    in_asyncio(main)
+    assert seen(pg) == ["a", "a", "copied", "streamed"]
 
 
 @slow
@@ -369,6 +424,93 @@ def test_a_commit_after_a_rollback_doubles_nothing(db, define, sql, add):
     model = define(db, connector(sql), apply=apply)
     model.start()
     assert failing(model).failure == "RuntimeError" and seen(sql) == []
+
+
+def roll_back_by_a_statement(cursor):
+    cursor.execute("ROLLBACK")
+
+
+def roll_back_through_the_result(cursor):
+    cursor.execute("SELECT 1").connection.rollback()
+
+
+def roll_back_by_a_block(cursor):
+    with contextlib.suppress(KeyError), cursor.connection:
+        raise KeyError
+
+
+def roll_back_by_a_commit(cursor):
+    with contextlib.suppress(Exception):
+        cursor.execute("A TYPO")
+    cursor.connection.commit()
+
+
+@slow
+@pytest.mark.parametrize(("sql", "roll_back"), [
+    *itertools.product(["embedded", "pg"], [roll_back_by_a_statement, roll_back_through_the_result]),
+    ("embedded", roll_back_by_a_block), ("pg", roll_back_by_a_commit),
+], indirect=["sql"])
+def test_no_kind_of_rollback_lets_its_handler_commit(db, define, sql, add, roll_back):
+    def apply(cursor, event):
+        roll_back(cursor)
+        insert(cursor, event)
+        cursor.connection.commit()
+
+    add("a")
+    model = define(db, connector(sql), apply=apply)
+    model.start()
+    assert failing(model).failure == "RuntimeError" and seen(sql) == []
+
+
+@slow
+def test_an_attached_database_keeps_its_own_row(db, define, embedded, add, tmp_path):
+    def connect():
+        connection = connector(own)()
+        connection.execute("ATTACH ? AS other", [str(embedded.path)])
+        return connection
+
+    own, position = SQLite(tmp_path / "own.db"), add("a")
+    define(db, connector(embedded)).start()
+    define(db, connector(embedded)).wait_for(position, DEADLINE_S)
+    model = define(db, connect)
+    assert model.status().state == "behind"
+    model.start()
+    model.wait_for(position, DEADLINE_S)
+    assert seen(own) == seen(embedded) == ["a"]
+
+
+@slow
+def test_a_deferred_key_of_sqlite_fails_only_its_event(db, define, embedded, add):
+    """Unlike PostgreSQL, SQLite keeps the transaction open when its commit fails."""
+    def connect():
+        connection = connector(embedded)()
+        connection.execute("PRAGMA foreign_keys = ON")
+        return connection
+
+    embedded.query("CREATE TABLE allowed (payload text PRIMARY KEY)")
+    embedded.query("INSERT INTO allowed VALUES ('a')")
+    embedded.query("CREATE TABLE seen (payload text REFERENCES allowed DEFERRABLE INITIALLY DEFERRED)")
+    _, bad, last = add("a"), add("bad").position, add("a")
+    model = define(db, connect)
+    model.start()
+    assert failing(model).failed_at == bad and seen(embedded) == ["a"]
+    model.skip(bad)
+    model.wait_for(last, DEADLINE_S)
+    assert seen(embedded) == ["a", "a"]
+
+
+def test_a_wait_gives_its_timeout_to_an_exhausted_pool(db, define):
+    class Exhausted:
+        putconn = None
+
+        def connection(self, timeout=None):
+            timeouts.append(timeout)
+            raise ConnectionError
+
+    timeouts = []
+    with pytest.raises(ModelTimeoutError):
+        define(db, Exhausted().connection).wait_for(timeout=0)
+    assert timeouts == [1]
 
 
 @slow

@@ -11,12 +11,28 @@ import java.sql.SQLException;
  * Stands between a read model's handlers and its connection, so that none of their commits goes
  * unnoticed. Their transaction has a mark in the model's row, which a commit makes visible. A
  * rollback removes the mark, so a commit after it would store rows that each retry stores again.
- * Such a commit is refused, and so is autocommit.
+ * Such a commit is refused, and so is autocommit. A rollback after a commit leaves the mark, but
+ * drops the rows of other events, so each rollback is remembered.
  *
  * <p>The connection stays open if a handler closes it, as libraries for SQL do that wrap one.
  */
-record HandlerConnection(ModelTable table, ModelRow marked) implements InvocationHandler {
+final class HandlerConnection implements InvocationHandler {
   static final String MISUSE = "a handler must neither commit nor roll back";
+
+  private final ModelTable table;
+  private final ModelRow marked;
+  private volatile boolean hasRolledBack;
+
+  HandlerConnection(ModelTable table, ModelRow marked) {
+    this.table = table;
+    this.marked = marked;
+  }
+
+  void throwIfRolledBack() {
+    if (hasRolledBack) {
+      throw new IllegalStateException(MISUSE);
+    }
+  }
 
   Connection proxy() {
     return (Connection)
@@ -36,6 +52,9 @@ record HandlerConnection(ModelTable table, ModelRow marked) implements Invocatio
   private Object forward(Method method, Object[] arguments) throws Throwable {
     if (commitsUnnoticed(method.getName(), arguments)) {
       throw new IllegalStateException(MISUSE);
+    }
+    if (method.getName().equals("rollback") && arguments == null) { // not to a savepoint
+      hasRolledBack = true;
     }
     try {
       return method.invoke(table.sql, arguments);

@@ -18,6 +18,13 @@ record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
     int rowsBefore(Batch.Item<E> item) {
       return (int) rows.stream().filter(row -> row.position() < item.position()).count();
     }
+
+    /** Returns the events that may be skipped if the commit fails. An erasure's page has none. */
+    List<Long> suspects() {
+      return items.stream().allMatch(Event.class::isInstance)
+          ? items.stream().map(Batch.Item::position).toList()
+          : List.of();
+    }
   }
 
   /**
@@ -45,6 +52,21 @@ record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
       Page<E> page = pageOf(request.by(Math.min(deadline, session.deadline())).send(), row);
       if (!page.items().isEmpty() || !page.hasMore()) {
         return page.items().stream().findFirst();
+      }
+      after = page.checkpoint();
+    }
+  }
+
+  /** Returns the events of the next transaction, if the model is failing there at no known one. */
+  List<Long> suspects(ModelRow row) {
+    if (row.failure() == null || row.failedAt() != null || row.isNew() || row.isTorn()) {
+      return List.of();
+    }
+    for (String after = row.checkpoint(); ; ) {
+      Request request = scan(after, "+", 1, new Words("WHOLE"));
+      Page<E> page = pageOf(request.by(session.deadline()).send(), row);
+      if (!page.items().isEmpty() || !page.hasMore()) {
+        return page.suspects();
       }
       after = page.checkpoint();
     }

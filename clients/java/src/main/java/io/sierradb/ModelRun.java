@@ -201,17 +201,20 @@ final class ModelRun<E> {
 
   private void store(ModelRow row, ModelRow marked, Page<E> page)
       throws SQLException, BatchFailure {
-    Connection sql = new HandlerConnection(table, marked).proxy();
+    var guard = new HandlerConnection(table, marked);
+    Connection sql = guard.proxy();
     Batch.Item<E> current = null;
     try {
       setInHandlers(true);
       try {
         if (row.isNew()) {
           model.setup.run(sql);
+          guard.throwIfRolledBack();
         }
         for (Batch.Item<E> item : page.items()) {
           current = item;
           handle(sql, item);
+          guard.throwIfRolledBack();
         }
         current = null;
       } finally {
@@ -241,20 +244,23 @@ final class ModelRun<E> {
 
   /**
    * Rolls back. If the page has earlier transactions of the store than the item's, the next step
-   * takes only those. Otherwise the failure is recorded, unless the connection is lost, which is
-   * not the item's fault.
+   * takes only those. An error after the handlers, as of a deferred constraint, names no item, so
+   * the page is halved until it is one transaction. Then the failure is recorded, unless the
+   * connection is lost, which is no item's fault.
    */
   private void onFailure(
       ModelRow row, ModelRow marked, Page<E> page, Batch.Item<E> item, Throwable thrown)
       throws SQLException, BatchFailure {
-    var failure = new BatchFailure(describe(row, item), thrown);
+    var failure = new BatchFailure(describe(row, page, item), thrown);
     table.rollBackAfter(failure);
-    int before = item == null ? 0 : page.rowsBefore(item);
+    int before = item == null ? Math.min(count, page.rows().size()) / 2 : page.rowsBefore(item);
     if (before > 0 && before < count) {
       count = before;
+      isCaughtUp = false;
       return;
     }
-    Long position = item instanceof Event ? item.position() : null;
+    Batch.Item<E> culprit = item == null && page.items().size() == 1 ? page.items().get(0) : item;
+    Long position = culprit instanceof Event ? culprit.position() : null;
     ModelRow failing = loop.cutoff.isDone() ? row : row.failing(thrown, position);
     if (row.isNew() && table.sql.getMetaData().dataDefinitionCausesTransactionCommit()) {
       // This setup has committed its mark, and has run without the lock. It may even have dropped
@@ -267,9 +273,11 @@ final class ModelRun<E> {
     throw failure;
   }
 
-  private static String describe(ModelRow row, Batch.Item<?> item) {
+  private static String describe(ModelRow row, Page<?> page, Batch.Item<?> item) {
     if (item == null) {
-      return row.isNew() ? "setup has failed" : "its transaction has failed after the handlers";
+      return row.isNew()
+          ? "setup has failed"
+          : "its transaction has failed after the handlers, with the events " + page.suspects();
     }
     return "%s has failed in %s, at the position %d"
         .formatted(item instanceof Event ? "apply" : "erase", item.stream(), item.position());

@@ -6,6 +6,8 @@ import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.SQLTimeoutException;
 import java.sql.Types;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
@@ -16,6 +18,10 @@ import java.util.UUID;
  *
  * <p>Only the methods that update the row leave a transaction open, which the caller ends. The
  * row's {@code source} is the fingerprint of the model's key and filters.
+ *
+ * <p>The table is the one in the connection's current schema, where {@code setup} creates the
+ * model's tables too. Each statement names that schema, since a bare name would also find the table
+ * of a later one in the search path.
  */
 final class ModelTable implements AutoCloseable {
   /** How to reach a model's row. {@code borrowed} has the connections that models are using. */
@@ -34,11 +40,11 @@ final class ModelTable implements AutoCloseable {
       var table = new ModelTable(this, sql);
       try {
         table.takeOver();
+        table.findSchema();
         return table;
-      } finally {
-        if (!table.isOwn) {
-          table.close();
-        }
+      } catch (SQLException | RuntimeException | Error e) {
+        table.close();
+        throw e;
       }
     }
   }
@@ -70,6 +76,11 @@ final class ModelTable implements AutoCloseable {
   // A rebuild passes the same checkpoints again, so the checkpoint alone doesn't identify a row.
   private static final String REPLACE =
       UPDATE + " AND checkpoint = ? AND moved_ms = ? AND skipped = ?";
+  private static final String LATER_SCHEMAS =
+      """
+      SELECT nspname FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+      WHERE relname = 'sierradb_models' AND nspname = ANY(current_schemas(false))
+        AND nspname <> current_schema() AND has_table_privilege(pg_class.oid, 'SELECT')""";
   // These SQL states are a serialization failure, and PostgreSQL's lock_timeout.
   private static final Set<String> CONTENDED = Set.of("40001", "55P03");
 
@@ -77,6 +88,7 @@ final class ModelTable implements AutoCloseable {
   private final Address address;
   private final String name;
   private String product = "";
+  private String table = "sierradb_models";
   private boolean hadAutoCommit;
   private boolean isOwn;
   private boolean isClosed;
@@ -95,12 +107,17 @@ final class ModelTable implements AutoCloseable {
   /** Returns the row, and creates the table if it is missing. Refuses a row of another filter. */
   Optional<ModelRow> read() throws SQLException {
     try {
-      return select(name);
+      Optional<ModelRow> row = select(name);
+      if (row.isEmpty()) {
+        refuseNamesake();
+      }
+      return row;
     } catch (SQLException missing) {
       rollBackAfter(missing);
     }
+    refuseNamesake();
     try {
-      commit(CREATE);
+      commit(qualified(CREATE));
     } catch (SQLException failure) {
       return readAfter(failure);
     }
@@ -110,7 +127,7 @@ final class ModelTable implements AutoCloseable {
   /** Inserts the row, unless another instance is faster. */
   void create() throws SQLException {
     try {
-      commit(INSERT, name, address.source, ModelRow.NEW.checkpoint());
+      commit(qualified(INSERT), name, address.source, ModelRow.NEW.checkpoint());
     } catch (SQLException failure) {
       readAfter(failure).orElseThrow(() -> failure);
     }
@@ -124,7 +141,7 @@ final class ModelTable implements AutoCloseable {
 
   /** Changes the row, unless it has moved on from {@code old}. */
   boolean replace(ModelRow old, ModelRow next) throws SQLException {
-    try (PreparedStatement update = sql.prepareStatement(REPLACE)) {
+    try (PreparedStatement update = sql.prepareStatement(qualified(REPLACE))) {
       bind(update, next);
       update.setString(7, old.checkpoint());
       update.setLong(8, old.movedMs());
@@ -135,7 +152,7 @@ final class ModelTable implements AutoCloseable {
 
   boolean overwrite(ModelRow next) throws SQLException {
     limitIdleTime();
-    try (PreparedStatement update = sql.prepareStatement(UPDATE)) {
+    try (PreparedStatement update = sql.prepareStatement(qualified(UPDATE))) {
       bind(update, next);
       return update.executeUpdate() == 1;
     }
@@ -144,10 +161,10 @@ final class ModelTable implements AutoCloseable {
   /** Proves that a rollback undoes a change, whatever the driver and its wrappers claim. */
   void checkTransactions() throws SQLException {
     String probe = "probe " + UUID.randomUUID();
-    execute(INSERT, probe, address.source, ModelRow.NEW.checkpoint());
+    execute(qualified(INSERT), probe, address.source, ModelRow.NEW.checkpoint());
     sql.rollback();
     if (select(probe).isPresent()) {
-      commit("DELETE FROM sierradb_models WHERE name = ?", probe);
+      commit(qualified("DELETE FROM sierradb_models WHERE name = ?"), probe);
       throw new Misuse(
           name + " needs transactions, but its connection has kept a change after a rollback");
     }
@@ -204,6 +221,53 @@ final class ModelTable implements AutoCloseable {
     isOwn = true;
   }
 
+  private void findSchema() throws SQLException {
+    if (product.equals("PostgreSQL") || product.equals("H2")) {
+      String schema = sql.getSchema();
+      if (schema == null) {
+        throw new Misuse(
+            name + " has no schema: its search_path names none that exists and may be used");
+      }
+      table = tableIn(schema);
+    }
+  }
+
+  private String qualified(String statement) {
+    return statement.replace("sierradb_models", table);
+  }
+
+  private static String tableIn(String schema) {
+    return '"' + schema.replace("\"", "\"\"") + "\".sierradb_models";
+  }
+
+  /** Refuses a new model if a later schema has one of its name, whose tables it would find. */
+  private void refuseNamesake() throws SQLException {
+    if (!product.equals("PostgreSQL")) {
+      return;
+    }
+    for (String schema : column(LATER_SCHEMAS)) {
+      if (column("SELECT name FROM " + tableIn(schema)).contains(name)) {
+        throw new Misuse(
+            """
+            %1$s is a model of the schema %2$s, which isn't the current one: put %2$s first in \
+            search_path, take it out, or give this model another name"""
+                .formatted(name, schema));
+      }
+    }
+    sql.rollback();
+  }
+
+  private List<String> column(String select) throws SQLException {
+    var values = new ArrayList<String>();
+    try (var statement = sql.createStatement();
+        ResultSet rows = statement.executeQuery(select)) {
+      while (rows.next()) {
+        values.add(rows.getString(1));
+      }
+    }
+    return values;
+  }
+
   /** JDBC forbids {@code setReadOnly} within a transaction, but H2 doesn't enforce that. */
   private boolean isInTransaction() throws SQLException {
     if (product.equals("H2")) {
@@ -253,7 +317,7 @@ final class ModelTable implements AutoCloseable {
 
   private Optional<ModelRow> select(String key) throws SQLException {
     Optional<ModelRow> row;
-    try (PreparedStatement select = sql.prepareStatement(SELECT)) {
+    try (PreparedStatement select = sql.prepareStatement(qualified(SELECT))) {
       select.setString(1, key);
       try (ResultSet rows = select.executeQuery()) {
         row = rows.next() ? Optional.of(rowOf(rows)) : Optional.empty();

@@ -44,10 +44,7 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
 
   Projection(Session session, Codec<E> codec, String key, String checkpoint) {
-    if (!Source.of(key).isOrdered()) {
-      throw new IllegalArgumentException(
-          "a projection reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not " + key);
-    }
+    Source.checkOrdered("a projection", key);
     if (checkpoint == null || !checkpoint.matches("now|\\d+(@.+)?")) {
       throw new IllegalArgumentException(
           "expected a batch's checkpoint, \"0\" for the start, or \"now\", not " + checkpoint);

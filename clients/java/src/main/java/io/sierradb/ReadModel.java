@@ -4,6 +4,7 @@ import io.sierradb.ModelStatus.State;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalLong;
@@ -76,10 +77,7 @@ public final class ReadModel<E> implements AutoCloseable {
 
   /** Takes {@code $all}, which is the default, {@code $ce-NAME}, {@code $et-TYPE} or the like. */
   public ReadModel<E> key(String key) {
-    if (!Source.of(key).isOrdered()) {
-      throw new IllegalArgumentException(
-          "a read model reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not " + key);
-    }
+    Source.checkOrdered("a read model", key);
     selection = selection.withKey(key);
     return this;
   }
@@ -205,14 +203,18 @@ public final class ReadModel<E> implements AutoCloseable {
   }
 
   /**
-   * Leaves out the event at which {@code apply} is failing, and records that. Refuses any other.
+   * Leaves out the event at which the model is failing, and records that. Refuses any other. If the
+   * commit of several events fails, the status names none, and any one of them can be left out.
    */
   public void skip(long position) throws SQLException {
     change(
         (table, row) -> {
-          if (row.failedAt() == null || row.failedAt() != position) {
+          List<Long> suspects =
+              row.failedAt() == null ? feed().suspects(row) : List.of(row.failedAt());
+          if (!suspects.contains(position)) {
             throw new IllegalArgumentException(
-                name + " isn't failing at an event with the position " + position);
+                "%s isn't failing at the event %d. The events that can be skipped are %s"
+                    .formatted(name, position, suspects));
           }
           return table.lock(row, row.skipping(position));
         });

@@ -27,6 +27,18 @@ record Source(String key, Query query) {
     return query == null && key.matches("(?s)\\$(all|(ce|et|tag)-.*)");
   }
 
+  /** Refuses a key that doesn't span streams. {@code reader} says who has asked for it. */
+  static void checkOrdered(String reader, String key) {
+    if (key.matches("\\$(ce|et|tag)-")) {
+      throw new IllegalArgumentException(
+          "the key " + key + " lacks a name after its hyphen. To read all events, use $all");
+    }
+    if (!of(key).isOrdered()) {
+      throw new IllegalArgumentException(
+          reader + " reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not " + key);
+    }
+  }
+
   @Override
   public String toString() {
     return isQuery() ? query.toString() : key;
