@@ -9,10 +9,11 @@
 
 import { atLeast } from "./checks.js";
 import { ALL_FIELDS, type RecordedEvent, type Row, STREAM_FIELDS } from "./events.js";
+import { flatten } from "./flattening.js";
 import { keyOf } from "./keys.js";
 import type { CallOptions } from "./options.js";
 import { isOrdered, queryWords, type ScanFilter, type Source, scanFilterWords } from "./query.js";
-import { asMap, asPosition, type Command, type Text, type Word } from "./resp.js";
+import { asMap, asPosition, type Command, type Text, type Word, wantingText } from "./resp.js";
 import type { Limits, RequestOptions, Session } from "./session.js";
 
 export const PAGE_EVENTS = 1000;
@@ -49,7 +50,7 @@ export interface Page extends State {
   events: Row[];
   position?: Text | null;
   next?: Text | null;
-  checkpoint?: Buffer;
+  checkpoint?: Text;
 }
 
 /** A read in progress. Without a deadline, each page has its own. */
@@ -85,10 +86,9 @@ export class Cursor {
   async page(limits?: RequestOptions): Promise<Row[]> {
     const { session, source } = this;
     const { backwards, linearizable = true, withState, signal, deadline = session.deadline() } = this.options;
+    const scan = wantingText(this.#command());
     const commands: Command[] =
-      linearizable || withState
-        ? [this.#command()]
-        : [["ECONSISTENCY", "NODE"], this.#command(), ["ECONSISTENCY", "LINEARIZABLE"]];
+      linearizable || withState ? [scan] : [["ECONSISTENCY", "NODE"], scan, ["ECONSISTENCY", "LINEARIZABLE"]];
     const stream = typeof source === "string" ? source : source.key;
     const traffic = commands.length === 1 ? { kind: "reads" as const, streams: [stream] } : undefined;
     const replies = await session.request(commands, { stream, traffic, deadline, signal, ...limits });
@@ -126,11 +126,18 @@ export class Cursor {
   }
 }
 
-export async function* read(
+export function read(
   session: Session,
   source: Source,
   options: ReadOptions & Limits,
 ): AsyncGenerator<RecordedEvent, void> {
+  return flatten(pages(session, source, options), (row) => {
+    options.signal?.throwIfAborted();
+    return session.codec.decode(row, source);
+  });
+}
+
+async function* pages(session: Session, source: Source, options: ReadOptions & Limits): AsyncGenerator<Row[], void> {
   const cursor = new Cursor(session, source, options);
   let ahead: Promise<Row[] | undefined> | undefined;
   while (ahead || cursor.hasMore) {
@@ -139,10 +146,7 @@ export async function* read(
     // The next page is prefetched, with one try. If that fails, it is read again with a new deadline, because the
     // application may take any time over the current rows.
     ahead = cursor.hasMore ? cursor.page({ stop: AbortSignal.abort() }).catch(() => undefined) : undefined;
-    for (const row of rows) {
-      options.signal?.throwIfAborted();
-      yield session.codec.decode(row, source);
-    }
+    yield rows;
   }
 }
 

@@ -3,9 +3,15 @@
 export type Word = string | number | bigint | Buffer;
 /**
  * A string of a reply. A shared connection (a lane) gives a bulk string as text, unless it is a payload or metadata.
+ * So does any connection for a command that has passed `wantingText`.
  */
 export type Text = Buffer | string;
 export type Command = readonly [name: string, ...words: Word[]];
+
+/** Marks a command whose reply is a page of events, which is parsed faster with text than with Buffers. */
+export function wantingText(command: Command): Command {
+  return Object.assign(command, { wantsText: true });
+}
 
 /** RESP2 sends a map as a flat array. */
 export function asMap<T>(reply: unknown): T {

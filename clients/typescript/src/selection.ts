@@ -10,7 +10,7 @@ import { withJson } from "./json.js";
 import { bareName } from "./keys.js";
 import { isOrdered, type ScanFilter, scanFilterWords } from "./query.js";
 import type { Page } from "./reading.js";
-import { asMap, type Word } from "./resp.js";
+import { asMap, type Word, wantingText } from "./resp.js";
 import type { RequestOptions, Session } from "./session.js";
 
 /** Events of this stream have lost their content, so a read model must drop what it took from them. */
@@ -34,15 +34,15 @@ export class Selection {
     private readonly erasures = true,
   ) {
     if (!isOrdered(key)) throw new TypeError(`a projection reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not '${key}'`);
+    if (/^\$\w+-$/.test(key)) throw new TypeError(`the key ${key} lacks a name: add a category, a type or a tag`);
     this.#words = [...ALL_FIELDS, ...(erasures ? ["DELETIONS"] : []), ...scanFilterWords(filter)];
     this.#prefixes = filter.match?.length ? filter.match.map((pattern) => pattern.replace(/[*?[\\].*/s, "")) : [""];
   }
 
   /** Reads the page after a checkpoint. `words` are further options of ESCAN. */
   async scan(session: Session, checkpoint: string, words: Word[], limits: RequestOptions): Promise<Page> {
-    return asMap(
-      await session.ask(["ESCAN", this.key, "-", "+", "AFTER", checkpoint, ...words, ...this.#words], limits),
-    );
+    const command = wantingText(["ESCAN", this.key, "-", "+", "AFTER", checkpoint, ...words, ...this.#words]);
+    return asMap(await session.ask(command, limits));
   }
 
   /**

@@ -16,6 +16,7 @@ const DIGITS_MAX = "9223372036854775808".length;
 // No string or array of a node is longer. This is also the limit of Redis.
 const LENGTH_MAX = 512 << 20;
 const DEPTH_MAX = 32;
+const SHORT_BYTES_MAX = 20;
 // A page of events nests its rows this many arrays deep. In a row, the payload and the metadata have these indexes.
 const [ROW_DEPTH, PAYLOAD, METADATA] = [3, 3, 4];
 
@@ -53,6 +54,8 @@ export class Wire {
   #neededBytes = 0;
   /** The arrays that are incomplete, the outermost first. */
   readonly #open: OpenArray[] = [];
+  /** For each length of a short string, an array in which to gather its bytes. */
+  readonly #codes = Array.from({ length: SHORT_BYTES_MAX + 1 }, (_, length) => Array<number>(length).fill(0));
   #error?: Error;
 
   constructor(readonly socket: Socket) {
@@ -66,7 +69,7 @@ export class Wire {
   }
 
   /** The command is sent by the next `flush`. An error reply rejects. */
-  call(command: Command, wantsText = false): Promise<unknown> {
+  call(command: Command, wantsText = "wantsText" in command): Promise<unknown> {
     const words: readonly unknown[] = command.some(Array.isArray) ? command.flat() : command;
     let text = `${this.#text}*${words.length}\r\n`;
     for (const word of words) {
@@ -190,9 +193,24 @@ export class Wire {
   #stringIn(bytes: Buffer, start: number, end: number): string | Buffer {
     const place = this.#open.length === ROW_DEPTH ? this.#open[ROW_DEPTH - 1]?.items.length : undefined;
     if (this.#waiters[0]?.wantsText && place !== PAYLOAD && place !== METADATA) {
-      return start === end ? "" : bytes.toString(undefined, start, end);
+      return start === end ? "" : this.#textIn(bytes, start, end);
     }
     return start === end ? EMPTY : bytes.subarray(start, end);
+  }
+
+  /** A short string of ASCII, such as a position or a type, costs less to copy than a call of the native decoder. */
+  #textIn(bytes: Buffer, start: number, end: number): string {
+    if (end - start <= SHORT_BYTES_MAX) {
+      const codes = this.#codes[end - start] as number[];
+      let bits = 0;
+      for (let at = 0; at < codes.length; at++) {
+        const code = bytes[start + at] as number;
+        codes[at] = code;
+        bits |= code;
+      }
+      if (bits < 0x80) return String.fromCharCode.apply(null, codes);
+    }
+    return bytes.toString(undefined, start, end);
   }
 
   /** Puts a value into the innermost array, or hands it to its caller. */

@@ -275,6 +275,7 @@ describe("a read model on SQLite", () => {
     throws(() => db.readModel("it's", connect), /1 to 64 letters/);
     throws(() => db.readModel("a", sql as never), /a function that returns a connection/);
     throws(() => db.readModel("a", connect, { key: "person-1" }), /reads \$all/);
+    throws(() => db.readModel("a", connect, { key: "$ce-" }), /lacks a name/);
     throws(() => db.readModel("a", connect, { stallMs: Infinity }), RangeError);
     throws(() => db.readModel("a", connect, { type: ["Left"] } as never), /but got 'type'/);
     for (const filter of [{ types: "Left" }, { tags: [""] }, { match: [undefined] }, { types: null, match: "" }]) {
