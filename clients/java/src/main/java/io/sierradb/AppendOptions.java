@@ -45,7 +45,7 @@ public final class AppendOptions {
   /** With the same key, the same append is stored once, whoever repeats it. */
   public AppendOptions key(String key) {
     Checks.atLeast(1, "a key's length", key.length());
-    isInDoubt &= key.equals(this.key);
+    isInDoubt = isInDoubt && key.equals(this.key);
     this.key = key;
     return this;
   }
