@@ -51,11 +51,6 @@ class Guard:
         """Returns a driver's method as a handler may call it."""
         target, commits = owner.__wrapped__, name in COMMITS
 
-        def begin() -> None:
-            # PostgreSQL answers the commit of an aborted transaction by a rollback.
-            self._has_rolled_back |= commits and self._link.is_aborted()
-            self._check()
-
         def end(result: Any) -> Any:
             self._has_committed |= commits
             return owner if result is target else self.wrap(result)
@@ -67,9 +62,13 @@ class Guard:
             if name == "rollback":
                 self._has_rolled_back = True
             elif name != "close":
-                begin()
+                if commits and self._link.is_aborted():  # PostgreSQL would answer the commit by a rollback.
+                    self._has_rolled_back = True
+                self._check()
             result = function(*arguments, **options)
-            if self._is_async and result is not target:
+            if result is target and not commits:
+                return owner
+            if self._is_async:
                 if inspect.iscoroutine(result):
                     self._coroutines.append((outer := finish(result), result))
                     return outer

@@ -46,7 +46,7 @@ class Link:
         """Tells whether the driver says that no transaction is open."""
         if self.is_sqlite:
             return not getattr(self.connection, "in_transaction", True)
-        return self.libpq_status() == LIBPQ_IDLE
+        return getattr(self._libpq, "transaction_status", None) == LIBPQ_IDLE  # inlined, since each statement asks
 
     def is_aborted(self) -> bool:
         """Tells whether PostgreSQL has aborted the open transaction."""
