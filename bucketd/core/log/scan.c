@@ -150,7 +150,7 @@ static enum err pass_bad_place(struct wal_pass *pass, bool whole, const char *wh
         what = pass->shortfall;
     } else if (!pass->complete && !whole && behind.next == 0) {
         pass->torn_bytes = behind.nonzero_end - *offset;
-        if (pass->torn_bytes > 0)
+        if (pass->torn_bytes > 0 && !behind.is_footer) /* an unfinished sealing tears no batch */
             wal_pass_problem(pass, WAL_TORN, *offset, what);
         *ret_end = true;
         if (pass->behind_damage)
