@@ -5,6 +5,7 @@ import * as deletions from "./deletions.js";
 import * as figures from "./figures.js";
 import * as find from "./find.js";
 import * as groups from "./groups.js";
+import {lookAtHolds} from "./holds.js";
 import * as live from "./live.js";
 import {read} from "./metrics.js";
 import * as events from "./names.js";
@@ -13,7 +14,6 @@ import * as now from "./now.js";
 import {copyable, decoded, make, show} from "./parts.js";
 import * as streams from "./streams.js";
 import * as transaction from "./transaction.js";
-import {lookAtHolds} from "./holds.js";
 import {lookAtGroups} from "./workers.js";
 
 // A screen has title, open(main, argument) -> close, update(main), and shell(argument).

@@ -160,9 +160,10 @@ function transactionOf(e) {
 // all events that name it.
 function causesOf(e) {
   const members = new Map(typeof e.metadata === "string" ? membersOf(e.metadata) : []);
-  return [["Caused by", '"causation_id"'], ["Correlation", '"correlation_id"']].map(([label, key]) => {
-    const json = members.get(key) ?? "", id = json[0] === '"' ? JSON.parse(json) : /^-?\d/.test(json) && json;
-    return id && [label, make("a", {href: "#find/" + encodeURIComponent(id.replace(/\p{Cs}/gu, "\ufffd"))}, visible(id))];
+  return [["Caused by", "\"causation_id\""], ["Correlation", "\"correlation_id\""]].map(([label, key]) => {
+    const json = members.get(key) ?? "", id = json[0] === "\"" ? JSON.parse(json) : /^-?\d/.test(json) && json;
+    return id &&
+      [label, make("a", {href: "#find/" + encodeURIComponent(id.replace(/\p{Cs}/gu, "\ufffd"))}, visible(id))];
   });
 }
 
