@@ -6,6 +6,10 @@ named MARKUP began at 0. A schedule is an event with a delay. XNACK with FATAL p
 `$ce-account` has the 60 events of the streams `account-*`. LOOKS runs a test in a wide and a narrow window, and
 `check_screen` checks accessibility and width."""
 
+import contextlib
+from concurrent.futures import ThreadPoolExecutor
+from threading import Event
+
 import pytest
 from browser import LOOKS, check_screen, go
 from conftest import next_port
@@ -26,9 +30,28 @@ def bank(start):
         client.ok("XGROUP", "CREATE", "mail-1", "senders", 0, "MAXDELIVERIES", 3)
         client.ok("XREADGROUP", "GROUP", "senders", "worker", "STREAMS", "mail-1", ">")
         client.ok("XNACK", "mail-1", "senders", "FATAL", "IDS", 1, "0-1", "REASON", f"KeyError: {MARKUP}")
-        for name, after in ("balances", client.ok("EPOSITION")), (MARKUP, 0):
-            client.ok("ESCAN", "$ce-account", "-", "+", "AFTER", after, "READER", name)
-        yield node
+        client.ok("ESCAN", "$ce-account", "-", "+", "AFTER", 0, "READER", MARKUP)
+        with following(client, "balances"):
+            yield node
+
+
+@contextlib.contextmanager
+def following(client, name):
+    """Keeps a reader at the store's end asking, because a silent one counts as lagging."""
+    words, is_over = ("ESCAN", "$ce-account", "-", "+", "AFTER", client.ok("EPOSITION"), "READER", name), Event()
+
+    def follow():
+        while not is_over.is_set():
+            client.ok(*words, "BLOCK", 500)
+
+    client.ok(*words)
+    with ThreadPoolExecutor() as threads:
+        ended = threads.submit(follow)
+        try:
+            yield
+        finally:
+            is_over.set()
+        ended.result()
 
 
 def column(page, section, number):
