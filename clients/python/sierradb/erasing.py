@@ -16,7 +16,7 @@ from collections.abc import Iterable
 
 from . import older
 from .effects import Operation, Sleep
-from .errors import RefusedError, UnsupportedError
+from .errors import Error, RefusedError, UnsupportedError
 from .folding import snapshots_of
 from .loops import Stop
 from .model import Erased
@@ -25,21 +25,42 @@ from .reading import BLOCK_MS, PAGE_EVENTS, Cursor, logger
 from .session import Session
 
 POLL_S_MIN, POLL_S_MAX = 0.05, 10.0
+PERMISSION_ADVICE = "beside each pattern NAME, deletion.streams needs folded-NAME, and the user needs ~folded-NAME"
 
 
 def erase(session: Session, stream: str, versions: Iterable[int] | None) -> Operation[Erased]:
-    """Erases the given versions of a stream, or all of them, and then the stream's snapshots.
+    """Erases the given versions of a stream, or all of them, and the stream's snapshots.
 
-    In this order, no new snapshot can have the erased content. The highest receipt covers the others."""
+    The snapshots go first, so that no event is erased if the server refuses to erase them. They also go last, when no
+    new one can have the erased content. The highest receipt covers the others."""
     listed = sorted(set(versions or ()))
     pages = [None] if versions is None else [listed[at : at + PAGE_EVENTS] for at in range(0, len(listed), PAGE_EVENTS)]
+    try:
+        yield from erase_snapshots(session, stream, warns=False)
+    except RefusedError as error:
+        if error.code == "NOPERM":
+            explain(error, f"No event of {stream} was erased, because its snapshots must go too: {PERMISSION_ADVICE}")
+        raise
     count, receipts = 0, []
     for page in pages:
         done = yield from erase_page(session, stream, page)
         count += done.count
         receipts.append(done.receipt)
-    receipts.append((yield from erase_snapshots(session, stream)))
+    try:
+        receipts.append((yield from erase_snapshots(session, stream)))
+    except Error as error:
+        explain(error, f"The events of {stream} are erased, but its snapshots may still have their content")
+        raise
     return Erased(stream, count, None if None in receipts else max(filter(None, receipts), default=0))
+
+
+def explain(error: Error, sentence: str) -> None:
+    """Adds a sentence to an error's message, which by itself speaks only of the last of an erasure's requests."""
+    if isinstance(error, RefusedError):
+        error.text = f"{error.text.removesuffix('.')}. {sentence}."
+        error.args = error.code, error.text, error.address
+    else:
+        error.args = (f"{str(error).removesuffix('.')}. {sentence}.",)
 
 
 def erase_snapshots(session: Session, stream: str, *, warns: bool = True) -> Operation[int | None]:
@@ -100,19 +121,48 @@ def next_version(session: Session, stream: str) -> Operation[int | None]:
 
 
 def erase_tag(session: Session, tag: str) -> Operation[list[str]]:
-    """Erases all events with this tag, and returns the streams that had such events."""
-    streams: set[str] = set()
+    """Erases all events with this tag, and returns the streams that had such events.
+
+    Erased events have no tags, so a repeat wouldn't find their streams again. A call that fails therefore leaves its
+    progress in the session, and the next call for the tag goes on from there."""
+    progress = session.tag_erasures.pop(tag, {})
+    try:
+        yield from erase_tagged(session, tag, progress)
+    except BaseException as error:
+        if progress:
+            kept = session.tag_erasures.setdefault(tag, {})
+            for stream, is_finished in progress.items():
+                kept[stream] = is_finished and kept.get(stream, True)
+        if isinstance(error, Error) and (unfinished := ", ".join(unfinished_of(progress))):
+            explain(
+                error,
+                f"The erasure by tag is unfinished at {unfinished}: repeat it with this client. After a repeat with "
+                "another client, also call erase(stream, []) there",
+            )
+        raise
+    return sorted(progress)
+
+
+def erase_tagged(session: Session, tag: str, progress: dict[str, bool]) -> Operation[None]:
+    """Erases what the tag still finds, and then the snapshots that an earlier call may have left.
+
+    `progress` tells for each stream whether its erasure is finished."""
     cursor = Cursor(f"$tag-{tag}")
     while cursor.has_more:
         found = defaultdict(list)
         for event in (yield from cursor.page(session)):
             found[event.stream].append(event.version)
         for stream, versions in found.items():
-            # The snapshots also go beforehand, since a repeat wouldn't find the stream again.
-            yield from erase_snapshots(session, stream, warns=False)
+            progress[stream] = False
             yield from erase(session, stream, versions)
-        streams |= found.keys()
-    return sorted(streams)
+            progress[stream] = True
+    for stream in unfinished_of(progress):
+        yield from erase_snapshots(session, stream)
+        progress[stream] = True
+
+
+def unfinished_of(progress: dict[str, bool]) -> list[str]:
+    return [stream for stream, is_finished in progress.items() if not is_finished]
 
 
 def wait_until_gone(

@@ -151,6 +151,7 @@ class Session:
         self.hooks = hooks or Hooks()
         self._lacking: dict[str, float] = {}  # until when
         self._warnings: set[str] = set()
+        self.tag_erasures: dict[str, dict[str, bool]] = {}  # by tag, the progress of an `erase_tag` that has failed
         self.loops, self.places = Loops(), Places(nodes)
 
     def queues(self) -> Queues:

@@ -7,6 +7,7 @@
 // oldest events.
 
 import { atLeast } from "./checks.js";
+import { RefusedError, SierraError } from "./errors.js";
 import { snapshotStreamOf } from "./keys.js";
 import type { CallOptions } from "./options.js";
 import { Cursor, PAGE_EVENTS, type State } from "./reading.js";
@@ -16,6 +17,8 @@ import { now, sleepUntil } from "./waiting.js";
 
 const POLL_MS_MIN = 50;
 const POLL_MS_MAX = 10_000;
+const PERMISSION_ADVICE =
+  "beside each pattern NAME, deletion.streams needs folded-NAME, and the user needs ~folded-NAME";
 
 export interface EraseOptions extends CallOptions {
   /** Erases only the content of these events. */
@@ -34,9 +37,15 @@ export interface Erased {
   receipt: number;
 }
 
+/** How far an erasure by tag has come in one stream. */
+export interface TagProgress extends Erased {
+  /** The versions that a request was to erase. They are set until the snapshots are erased too. */
+  unfinished?: number[];
+}
+
 /**
- * Erases a stream, or some of its versions. The snapshots go first, since a repeated `eraseTag` wouldn't find the
- * stream again. They also go last, when no new one can have the erased content.
+ * Erases a stream, or some of its versions. The snapshots go first, so that no event is erased if the server refuses to
+ * erase them. They also go last, when no new one can have the erased content.
  */
 export async function erase(session: Session, stream: string, options: EraseOptions): Promise<Erased> {
   const { signal } = options;
@@ -44,9 +53,26 @@ export async function erase(session: Session, stream: string, options: EraseOpti
     throw new TypeError(`versions is ${options.versions}: leave it out to erase all of ${stream}`);
   }
   const end = await nextVersion(session, stream, signal);
-  await eraseSnapshots(session, stream, signal);
+  await eraseSnapshots(session, stream, signal).catch((error) => {
+    if (!(error instanceof RefusedError && error.code === "NOPERM")) throw error;
+    throw explained(error, `No event of ${stream} was erased, because its snapshots must go too: ${PERMISSION_ADVICE}`);
+  });
   const erased = await eraseBelow(session, stream, end, options);
-  return { ...erased, receipt: Math.max(erased.receipt, await eraseSnapshots(session, stream, signal)) };
+  const receipt = await eraseSnapshots(session, stream, signal).catch((error) => {
+    throw explained(error, `The events of ${stream} are erased, but its snapshots may still have their content`);
+  });
+  return { ...erased, receipt: Math.max(erased.receipt, receipt) };
+}
+
+/** Adds a sentence to an error's message, which by itself speaks only of the last of an erasure's requests. */
+function explained(error: unknown, sentence: string): unknown {
+  if (error instanceof SierraError) {
+    const { message, stack } = error;
+    error.message = `${message.replace(/\.$/, "")}. ${sentence}.`;
+    if (error instanceof RefusedError) Object.assign(error, { text: error.message.slice(error.code.length + 1) });
+    error.stack = stack?.replace(message, () => error.message);
+  }
+  return error;
 }
 
 /** Erases a stream's snapshots, and returns the receipt, or 0 if there are none. */
@@ -71,11 +97,23 @@ async function eraseBelow(
   const done = { stream, count: 0, receipt: 0 };
   for (const range of ranges) {
     const reply = await session.ask(["EERASE", stream, ...range], { stream, writes: true, signal });
-    const { erased, receipt } = asMap<{ erased: number; receipt: number }>(reply);
+    const { erased, receipt } = asMap<{ erased: number; receipt: number | null }>(reply);
     done.count += erased;
-    done.receipt = Math.max(done.receipt, receipt);
+    done.receipt = Math.max(done.receipt, receipt ?? (await earlierReceipt(session, stream, signal)));
   }
   return done;
+}
+
+/** Returns a receipt that covers events which another request has erased. The server gives none for those. */
+async function earlierReceipt(session: Session, stream: string, signal?: AbortSignal): Promise<number> {
+  try {
+    const { partition } = asMap<{ partition: number }>(await session.ask(["EERASED", stream], { signal }));
+    return await lastReceipt(session, partition, signal);
+  } catch (error) {
+    if (!(error instanceof RefusedError && error.code === "NOPERM")) throw error;
+    session.warnOnce("a wait doesn't cover events that were erased before: the user needs EERASED and %R~$deletions-*");
+    return 0;
+  }
 }
 
 /**
@@ -89,8 +127,34 @@ async function nextVersion(session: Session, stream: string, signal?: AbortSigna
   return last === null ? first : last + 1;
 }
 
+/**
+ * Erased events have no tags, so a repeat wouldn't find their streams again. A call that fails therefore leaves its
+ * progress in the session, and the next call for the tag goes on from there.
+ */
 export async function eraseTag(session: Session, tag: string, signal?: AbortSignal): Promise<Erased[]> {
-  const done = new Map<string, Erased>();
+  const { tagErasures } = session;
+  const progress = new Map<string, TagProgress>();
+  for (const earlier of tagErasures.get(tag) ?? []) {
+    advance(progress, earlier, earlier.unfinished ?? progress.get(earlier.stream)?.unfinished);
+  }
+  tagErasures.delete(tag);
+  try {
+    await eraseTagged(session, tag, progress, signal);
+  } catch (error) {
+    if (progress.size) tagErasures.set(tag, [...(tagErasures.get(tag) ?? []), ...progress.values()]);
+    const streams = [...progress.values()].filter((one) => one.unfinished !== undefined).map((one) => one.stream);
+    if (!streams.length) throw error;
+    throw explained(
+      error,
+      `The erasure by tag is unfinished at ${streams.join(", ")}: repeat it with this client. After a repeat with ` +
+        "another client, also call erase(stream, { versions: [] }) there",
+    );
+  }
+  return [...progress.values()].map(({ stream, count, receipt }) => ({ stream, count, receipt }));
+}
+
+/** Erases what the tag still finds, and then finishes what an earlier call has begun. */
+async function eraseTagged(session: Session, tag: string, progress: Map<string, TagProgress>, signal?: AbortSignal) {
   for (const cursor = new Cursor(session, `$tag-${tag}`, { signal }); cursor.hasMore; ) {
     const found = new Map<string, Set<number>>();
     for (const row of await cursor.page()) {
@@ -98,12 +162,35 @@ export async function eraseTag(session: Session, tag: string, signal?: AbortSign
       found.set(stream, (found.get(stream) ?? new Set<number>()).add(version));
     }
     for (const [stream, versions] of found) {
-      const { count, receipt } = await erase(session, stream, { versions, signal });
-      const earlier = done.get(stream) ?? { count: 0, receipt: 0 };
-      done.set(stream, { stream, count: earlier.count + count, receipt: Math.max(earlier.receipt, receipt) });
+      advance(progress, { stream, count: 0, receipt: 0 }, [...versions]);
+      advance(progress, await erase(session, stream, { versions, signal }));
     }
   }
-  return [...done.values()];
+  for (const { stream, unfinished } of [...progress.values()]) {
+    if (unfinished === undefined) continue;
+    // The same request yields the lost receipt. But after a restore, a version may be another event's.
+    const versions = [];
+    for (const version of unfinished) if (!(await hasContent(session, stream, version, signal))) versions.push(version);
+    advance(progress, await erase(session, stream, { versions, signal }));
+  }
+}
+
+/** Adds a result to its stream's progress. */
+function advance(progress: Map<string, TagProgress>, { stream, count, receipt }: Erased, unfinished?: number[]): void {
+  const earlier = progress.get(stream) ?? { count: 0, receipt: 0 };
+  const sum = { stream, count: earlier.count + count, receipt: Math.max(earlier.receipt, receipt) };
+  progress.set(stream, { ...sum, unfinished });
+}
+
+/** Tells whether the stream has an event with this version that is neither erased nor trimmed. */
+async function hasContent(session: Session, stream: string, version: number, signal?: AbortSignal): Promise<boolean> {
+  const [row] = await new Cursor(session, stream, {
+    after: version ? version - 1 : undefined,
+    limit: 1,
+    signal,
+  }).page();
+  const event = row && session.codec.decode(row, stream);
+  return event?.version === version && event.type !== "$erased";
 }
 
 /** Resolves to false on timeout. For a bare stream, it waits for the last erasure in that stream's partition. */

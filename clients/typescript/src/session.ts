@@ -15,6 +15,7 @@ import { atLeast } from "./checks.js";
 import { Failure } from "./connection.js";
 import { Converter } from "./converting.js";
 import { parseEndpoint } from "./endpoint.js";
+import type { TagProgress } from "./erasing.js";
 import { ConflictError, RefusedError, RestoredError, UnavailableError, UnknownOutcomeError } from "./errors.js";
 import { HeldUp } from "./lane.js";
 import { Loops } from "./loops.js";
@@ -71,6 +72,8 @@ export class Session {
   readonly hooks: Hooks;
   readonly logger: Logger;
   readonly loops = new Loops();
+  /** By tag, the progress of each `eraseTag` that has failed. */
+  readonly tagErasures = new Map<string, TagProgress[]>();
   readonly #warnings = new Set<string>();
   /** Counts the shutdowns whose time ran out. Each ends the requests that began before. */
   #cutoffs = 0;

@@ -309,7 +309,8 @@ async function run(call: Call, request: Json): Promise<unknown> {
     case "erase":
       return { $: "Erased", ...(await db.erase(args[0], args[1] && { versions: args[1].value ?? args[1] })) };
     case "erase_tag":
-      return (await db.eraseTag(args[0])).map(({ stream }) => stream).sort();
+      // A wait would skip a stream without a receipt, so that doesn't count.
+      return (await db.eraseTag(args[0])).flatMap(({ stream, receipt }) => (receipt ? [stream] : [])).sort();
     case "wait_until_gone":
       return db.waitUntilGone(args, options);
     case "execute":

@@ -3,6 +3,7 @@ package io.sierradb;
 import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
 import java.util.TreeSet;
@@ -26,6 +27,23 @@ record Eraser(Session session) {
 
   private static final long POLL_MS_MIN = 50;
   private static final long POLL_MS_MAX = 10_000;
+  private static final String PERMISSION_ADVICE =
+      "beside each pattern NAME, deletion.streams needs folded-NAME, and the user needs ~folded-NAME";
+
+  /**
+   * How far an erasure by tag has come in one stream. Until the snapshots are erased too, {@code
+   * unfinished} has the versions that a request was to erase.
+   */
+  record Progress(Erased erased, List<Long> unfinished) {
+    Progress then(Progress next) {
+      return new Progress(erased.plus(next.erased.count(), next.erased.receipt()), next.unfinished);
+    }
+
+    /** Joins the progress of two calls that have run at the same time. */
+    Progress beside(Progress other) {
+      return unfinished.isEmpty() ? then(other) : other.then(this);
+    }
+  }
 
   Erased erase(String stream) {
     return withSnapshots(stream, end -> eraseBelow(stream, end));
@@ -36,17 +54,76 @@ record Eraser(Session session) {
         stream, end -> eraseEach(stream, List.copyOf(new TreeSet<>(versions).headSet(end))));
   }
 
+  /**
+   * Erased events have no tags, so a repeat wouldn't find their streams again. A call that fails
+   * therefore leaves its progress in the session, and the next call for the tag goes on from there.
+   */
   List<Erased> eraseTag(String tag) {
-    var done = new TreeMap<String, Erased>();
+    Map<String, Progress> earlier = session.tagErasures.remove(tag);
+    var progress = new TreeMap<String, Progress>(earlier == null ? Map.of() : earlier);
+    try {
+      eraseTagged(tag, progress);
+    } catch (RuntimeException e) {
+      String streams = String.join(", ", unfinishedOf(progress));
+      if (!progress.isEmpty()) {
+        session.tagErasures.merge(tag, progress, Eraser::joined);
+      }
+      if (e instanceof SierraException own && !streams.isEmpty()) {
+        throw own.explained(
+            "The erasure by tag is unfinished at "
+                + streams
+                + ": repeat it with this client. After a repeat with another client, also call"
+                + " erase(stream, List.of()) there");
+      }
+      throw e;
+    }
+    return progress.values().stream().map(Progress::erased).toList();
+  }
+
+  /** Erases what the tag still finds, and then finishes what an earlier call has begun. */
+  private void eraseTagged(String tag, Map<String, Progress> progress) {
     for (var cursor = new Cursor<>(session, Source.of("$tag-" + tag), Codec.RAW);
         cursor.hasMore(); ) {
       for (var events :
           cursor.page().stream().collect(Collectors.groupingBy(Event::stream)).values()) {
-        Erased more = erase(events.get(0).stream(), events.stream().map(Event::version).toList());
-        done.merge(more.stream(), more, (one, other) -> one.plus(other.count(), other.receipt()));
+        String stream = events.get(0).stream();
+        List<Long> versions = events.stream().map(Event::version).toList();
+        progress.merge(stream, new Progress(new Erased(stream, 0, 0), versions), Progress::then);
+        finish(progress, stream, versions);
       }
     }
-    return List.copyOf(done.values());
+    for (String stream : unfinishedOf(progress)) {
+      // The same request yields the lost receipt. But after a restore, a version may be another
+      // event's.
+      List<Long> versions = progress.get(stream).unfinished();
+      finish(progress, stream, versions.stream().filter(one -> !hasContent(stream, one)).toList());
+    }
+  }
+
+  private void finish(Map<String, Progress> progress, String stream, List<Long> versions) {
+    var finished = new Progress(erase(stream, versions), List.of());
+    progress.merge(stream, finished, Progress::then);
+  }
+
+  private static List<String> unfinishedOf(Map<String, Progress> progress) {
+    return progress.keySet().stream()
+        .filter(stream -> !progress.get(stream).unfinished().isEmpty())
+        .toList();
+  }
+
+  private static Map<String, Progress> joined(
+      Map<String, Progress> one, Map<String, Progress> other) {
+    var both = new TreeMap<>(one);
+    other.forEach((stream, progress) -> both.merge(stream, progress, Progress::beside));
+    return both;
+  }
+
+  /** Tells whether the stream has an event with this version that is neither erased nor trimmed. */
+  private boolean hasContent(String stream, long version) {
+    var cursor = new Cursor<>(session, Source.of(stream), Codec.RAW);
+    cursor.last = version - 1;
+    cursor.left = 1;
+    return cursor.rest().stream().anyMatch(one -> one.version() == version && !one.isErased());
   }
 
   boolean waitUntilGone(Collection<Erased> erased, Duration timeout) {
@@ -87,13 +164,27 @@ record Eraser(Session session) {
 
   /**
    * Erases only below the stream's present end, so that a late copy of a request takes no newer
-   * event. The snapshots go first, since a repeat by tag wouldn't find the stream again. They also
-   * go last, when no new one can have the erased content.
+   * event. The snapshots go first, so that no event is erased if the server refuses to erase them.
+   * They also go last, when no new one can have the erased content.
    */
   private Erased withSnapshots(String stream, LongFunction<Erased> eraseEvents) {
     long end = nextVersion(stream);
-    eraseSnapshots(stream);
-    return eraseEvents.apply(end).plus(0, eraseSnapshots(stream));
+    try {
+      eraseSnapshots(stream);
+    } catch (RefusedException e) {
+      e.throwUnless("NOPERM");
+      throw e.explained(
+          "No event of %s was erased, because its snapshots must go too: %s"
+              .formatted(stream, PERMISSION_ADVICE));
+    }
+    Erased erased = eraseEvents.apply(end);
+    try {
+      return erased.plus(0, eraseSnapshots(stream));
+    } catch (SierraException e) {
+      throw e.explained(
+          "The events of %s are erased, but its snapshots may still have their content"
+              .formatted(stream));
+    }
   }
 
   /** Erases a stream's snapshots, and returns the receipt, or 0 if there are none. */
@@ -120,7 +211,25 @@ record Eraser(Session session) {
   private Erased send(Erased done, String form, Object versions) {
     Request request = session.request("EERASE", done.stream(), form, versions);
     Reply reply = request.about(done.stream()).writes(true).send();
-    return done.plus(reply.get("erased").number(), reply.get("receipt").number());
+    long receipt = reply.get("receipt").numberOr(0);
+    return done.plus(
+        reply.get("erased").number(), receipt > 0 ? receipt : earlierReceipt(done.stream()));
+  }
+
+  /**
+   * Returns a receipt that covers events which another request has erased. The server gives none
+   * for those.
+   */
+  private long earlierReceipt(String stream) {
+    try {
+      return lastErasureNear(stream).receipt();
+    } catch (RefusedException e) {
+      e.throwUnless("NOPERM");
+      session.warnOnce(
+          "a wait doesn't cover events that were erased before: the user needs EERASED and"
+              + " %R~$deletions-*");
+      return 0;
+    }
   }
 
   /**

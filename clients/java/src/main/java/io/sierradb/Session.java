@@ -28,6 +28,9 @@ final class Session {
   /** The JDBC connections that the client's read models are using. No two may share one. */
   final Set<Object> sqlConnections = ConcurrentHashMap.newKeySet();
 
+  /** By tag, the progress in each stream of an {@code eraseTag} that has failed. */
+  final Map<String, Map<String, Eraser.Progress>> tagErasures = new ConcurrentHashMap<>();
+
   private final Set<String> warnings = ConcurrentHashMap.newKeySet();
 
   Session(ClientBuilder options) {

@@ -223,7 +223,12 @@ public final class Driver {
             second()
                 .map(versions -> db.erase(first(), list(versions, Values::number)))
                 .orElseGet(() -> db.erase(first()));
-        case "erase_tag" -> db.eraseTag(first()).stream().map(Erased::stream).toList();
+        // A wait would skip a stream without a receipt, so that doesn't count.
+        case "erase_tag" ->
+            db.eraseTag(first()).stream()
+                .filter(one -> one.receipt() > 0)
+                .map(Erased::stream)
+                .toList();
         case "wait_until_gone" -> args.valueStream().allMatch(erased -> isGone(db, erased));
         case "execute" ->
             db.execute(list(args, words -> list(words, Values::bytes)).toArray(List<?>[]::new));
