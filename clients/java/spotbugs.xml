@@ -3,4 +3,9 @@
   <Match>
     <Bug pattern="EI_EXPOSE_REP,EI_EXPOSE_REP2"/>
   </Match>
+  <!-- These tests keep statements beyond their handlers on purpose. -->
+  <Match>
+    <Class name="io.sierradb.suite.ReadModelTest"/>
+    <Bug pattern="OBL_UNSATISFIED_OBLIGATION"/>
+  </Match>
 </FindBugsFilter>

@@ -11,8 +11,8 @@ import java.util.stream.Stream;
  *
  * <p>The checkpoint is the store's, up to which the model's tables have all events. It is NEW until
  * {@code setup} has run. Within a batch's transaction it is a mark, a random text that others see
- * only if a handler has committed. {@code failure} and {@code failedAt} may be null. {@code
- * skipped} has positions, each after a space.
+ * only if a handler has committed, or has used its connection too late. {@code failure} and {@code
+ * failedAt} may be null. {@code skipped} has positions, each after a space.
  */
 record ModelRow(String checkpoint, long movedMs, String failure, Long failedAt, String skipped) {
   static final ModelRow NEW = new ModelRow("new", 0, null, null, "");

@@ -52,9 +52,11 @@ final class ModelRun<E> {
   private final Settings<E> model;
   private final String name;
   private final Loop loop;
+  private final ModelTears tears;
   private final CompletableFuture<Void> done = new CompletableFuture<>();
   private final Object interrupts = new Object();
   private volatile ModelTable table;
+  private HandlerConnection guard;
   private boolean isInHandlers;
   private int count = FIRST_COUNT;
   private long pauseMs = PAUSE_MS_MIN;
@@ -65,6 +67,7 @@ final class ModelRun<E> {
     this.model = model;
     name = model.address.name();
     this.loop = loop;
+    tears = new ModelTears(model.address);
     this.table = table;
   }
 
@@ -105,6 +108,7 @@ final class ModelRun<E> {
 
   private void follow() {
     try {
+      guard = new HandlerConnection(tears::tear);
       boolean isConnected = true;
       do {
         stepUntilError(isConnected);
@@ -121,8 +125,10 @@ final class ModelRun<E> {
     try (ModelTable opened = isConnected ? table : connect(model.address)) {
       table = opened;
       while (!loop.isStopped()) {
+        tears.write(opened);
         step();
       }
+      tears.write(opened);
     } catch (RestoredException e) {
       waitOut("the store was restored or replaced, and lacks events of its tables: call reset", e);
     } catch (RefusedException | ModelTable.Misuse e) {
@@ -157,7 +163,9 @@ final class ModelRun<E> {
     }
     if (row.isTorn()) {
       throw new BatchFailure(
-          "a handler has committed: call reset, unless another instance is running setup", null);
+          "a handler has committed, or has used sql too late: call reset, unless another instance is"
+              + " running setup",
+          null);
     }
     Page<E> page =
         row.isNew()
@@ -201,20 +209,18 @@ final class ModelRun<E> {
 
   private void store(ModelRow row, ModelRow marked, Page<E> page)
       throws SQLException, BatchFailure {
-    var guard = new HandlerConnection(table, marked);
-    Connection sql = guard.proxy();
+    HandlerConnection.Transaction transaction = guard.begin(table, marked);
     Batch.Item<E> current = null;
     try {
       setInHandlers(true);
       try {
         if (row.isNew()) {
-          model.setup.run(sql);
-          guard.throwIfRolledBack();
+          transaction.lend(-1, model.setup);
         }
+        int index = 0;
         for (Batch.Item<E> item : page.items()) {
           current = item;
-          handle(sql, item);
-          guard.throwIfRolledBack();
+          transaction.lend(index++, sql -> handle(sql, item));
         }
         current = null;
       } finally {
@@ -224,9 +230,12 @@ final class ModelRun<E> {
       if (!table.replace(marked, row.movedTo(page.checkpoint()))) {
         throw new IllegalStateException(HandlerConnection.MISUSE);
       }
+      tears.throwIfDue();
+      transaction.seal();
       table.sql.commit();
     } catch (Throwable thrown) {
-      onFailure(row, marked, page, current, thrown);
+      int late = transaction.abandon();
+      onFailure(row, marked, page, late < 0 ? current : page.items().get(late), thrown);
       return;
     }
     count = Math.min(row.isNew() ? count : 2 * count, Cursor.PAGE_EVENTS);

@@ -34,7 +34,10 @@ public record ModelStatus(
     FAILING,
     /** The store lacks events that the tables have. The model waits for {@code reset}. */
     RESTORED,
-    /** A handler has committed a part of a batch. The model waits for {@code reset}. */
+    /**
+     * A handler has committed a part of a batch, or has used its connection after the batch. The
+     * model waits for {@code reset}.
+     */
     TORN
   }
 }

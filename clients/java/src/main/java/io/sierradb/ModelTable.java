@@ -76,6 +76,11 @@ final class ModelTable implements AutoCloseable {
   // A rebuild passes the same checkpoints again, so the checkpoint alone doesn't identify a row.
   private static final String REPLACE =
       UPDATE + " AND checkpoint = ? AND moved_ms = ? AND skipped = ?";
+  private static final String LOCK = "UPDATE sierradb_models SET skipped = skipped WHERE name = ?";
+  private static final String TEAR =
+      """
+      UPDATE sierradb_models SET checkpoint = ?, failure = ?, failed_at = NULL
+      WHERE name = ? AND source = ? AND checkpoint <> ?""";
   private static final String LATER_SCHEMAS =
       """
       SELECT nspname FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
@@ -156,6 +161,21 @@ final class ModelTable implements AutoCloseable {
       bind(update, next);
       return update.executeUpdate() == 1;
     }
+  }
+
+  /** Commits that the model is torn, unless a reset has been faster. */
+  void tear(Throwable cause) throws SQLException {
+    ModelRow torn = ModelRow.NEW.marked().failing(cause, null);
+    limitIdleTime();
+    execute(qualified(LOCK), name); // the row is still new while the commit of setup is under way
+    execute(
+        qualified(TEAR),
+        torn.checkpoint(),
+        torn.failure(),
+        name,
+        address.source,
+        ModelRow.NEW.checkpoint());
+    sql.commit();
   }
 
   /** Proves that a rollback undoes a change, whatever the driver and its wrappers claim. */

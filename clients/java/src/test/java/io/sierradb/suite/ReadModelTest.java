@@ -1,6 +1,7 @@
 package io.sierradb.suite;
 
 import static io.sierradb.suite.Models.execute;
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -23,8 +24,11 @@ import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.DriverManager;
+import java.sql.PreparedStatement;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.OptionalLong;
@@ -226,6 +230,110 @@ final class ReadModelTest {
   }
 
   @Test
+  void nothingIsStoredAfterARollbackByAnyRoute() throws Exception {
+    append();
+    List<Callable<Connection>> routes = new ArrayList<>();
+    var made = new AtomicReference<Statement>();
+    routes.add(() -> made.get().getConnection());
+    routes.add(() -> made.get().getConnection().unwrap(Connection.class));
+    routes.add(() -> made.get().getConnection().getMetaData().getConnection());
+    routes.add(() -> made.get().executeQuery("SELECT 1").getStatement().getConnection());
+    for (Callable<Connection> route : routes) {
+      var tried = new CountDownLatch(1);
+      var model =
+          model(this::connect)
+              .apply(
+                  (sql, event) -> {
+                    tried.countDown();
+                    made.set(sql.createStatement());
+                    route.call().rollback();
+                    made.get().execute("INSERT INTO seen VALUES (0)");
+                    made.get().execute("CREATE TABLE IF NOT EXISTS commits (x int)");
+                  })
+              .start();
+      tried.await();
+      model.close();
+      assertEquals(List.of(), seen());
+      assertEquals(State.FAILING, model.status().state());
+    }
+  }
+
+  @Test
+  void aLateCallFailsItsOpenBatchAtItsOwnEvent() throws Exception {
+    append();
+    // Both events are in one transaction of the store, so no batch ends between them.
+    var one = NewEvent.of(stream, new Payload("E", new byte[1]));
+    db.append(List.of(one, one));
+    long late = db.read(stream).stream().toList().get(1).position();
+    var kept = new AtomicReference<Connection>();
+    var model =
+        model(this::connect)
+            .apply(
+                (sql, event) -> {
+                  if (event.version() == 0) {
+                    elsewhere(() -> insert(sql, event)).get();
+                  } else if (event.version() == 1) {
+                    kept.set(sql);
+                  } else {
+                    elsewhere(() -> insert(kept.get(), event)).exceptionally(e -> null).get();
+                  }
+                })
+            .start();
+    until(() -> model.status().state() != State.BEHIND);
+    assertEquals(OptionalLong.of(late), model.status().failedAt());
+    assertEquals(List.of("0"), seen());
+  }
+
+  @Test
+  void aLateCallAfterTheCommitTearsTheModelUntilReset() throws Exception {
+    long position = append();
+    var kept = new AtomicReference<Statement>();
+    var model = model(this::connect).apply((sql, event) -> kept.set(sql.createStatement())).start();
+    model.waitFor(position, LONG);
+    assertRefused("had returned", () -> kept.get().execute("INSERT INTO seen VALUES (0)"));
+    until(() -> model.status().state() == State.TORN);
+    assertThrows(ModelTimeoutException.class, () -> model.waitFor(position, Duration.ZERO));
+
+    model.reset();
+    model.waitFor(position, LONG);
+    model.close();
+    kept.get().close();
+    assertEquals(State.CURRENT, model.status().state());
+    assertRefused("had returned", kept.get()::getConnection);
+    until(() -> model.status().state() == State.TORN);
+  }
+
+  @Test
+  void aTearNeedsNoSecondConnection() throws Exception {
+    Connection only = connect();
+    var kept = new AtomicReference<Connection>();
+    model(() -> only).apply((sql, event) -> kept.set(sql)).start();
+    model(this::connect).waitFor(append(), LONG);
+    assertRefused("had returned", kept.get()::createStatement);
+    until(() -> model(this::connect).status().state() == State.TORN);
+  }
+
+  @Test
+  void laterHandlersMayUseAKeptStatement() throws Exception {
+    var kept = new AtomicReference<PreparedStatement>();
+    var model =
+        model(this::connect)
+            .apply(
+                (sql, event) -> {
+                  if (kept.get() == null) {
+                    kept.set(sql.prepareStatement("INSERT INTO seen VALUES (?)"));
+                  }
+                  kept.get().setLong(1, event.version());
+                  kept.get().execute();
+                });
+    append();
+    long second = append();
+    model.start().waitFor(second, LONG);
+    model.waitFor(append(), LONG);
+    assertEquals(List.of("0", "1", "2"), seen());
+  }
+
+  @Test
   void aSetupThatFailsAfterItsDdlRunsAgain() throws Exception {
     var isBroken = new AtomicBoolean(true);
     var model = model(this::connect);
@@ -365,6 +473,10 @@ final class ReadModelTest {
     insert(sql, event);
     entered.countDown();
     Thread.sleep(LONG.toMillis());
+  }
+
+  private static CompletableFuture<Void> elsewhere(Executable work) {
+    return CompletableFuture.runAsync(() -> assertDoesNotThrow(work));
   }
 
   private long append() {
