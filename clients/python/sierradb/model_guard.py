@@ -5,9 +5,14 @@ mark, so a commit after it would store rows that each retry stores again. The gu
 rollback. It also notices an asynchronous call that isn't awaited: that never runs, and the checkpoint would pass its
 event all the same.
 
+A call is late if another thread or task makes it after the batch's last handler. It is refused, since it would be
+outside the transaction, and is reported if the batch goes on to its commit.
+
 A handler gets its cursor as a Guarded object, and so each cursor, connection and COPY that it reaches from there."""
 
+import asyncio
 import inspect
+import threading
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from typing import Any
 
@@ -25,6 +30,8 @@ class Guard:
         self._has_committed = self._has_rolled_back = False
         self._coroutines: list[tuple[Any, Any]] = []  # each as the handler has it, and as the driver has made it
         self._pending: list[Pending] = []
+        self._runner, self._has_ended = self._caller(), False
+        self._on_late: Callable[[Exception], None] | None = None
 
     def wrap(self, value: Any) -> Any:
         """Guards a cursor, a connection or a COPY. Any other value is returned as it is."""
@@ -47,6 +54,11 @@ class Guard:
         has_committed, self._has_committed = self._has_committed, False
         return has_committed
 
+    def end_batch(self, on_late: Callable[[Exception], None] | None) -> None:
+        """Refuses late calls from now on. `on_late` gets the error of the first. Further calls do nothing."""
+        if not self._has_ended:
+            self._on_late, self._has_ended = on_late, True
+
     def method(self, owner: "Guarded", function: Callable[..., Any], name: str) -> Callable[..., Any]:
         """Returns a driver's method as a handler may call it."""
         target, commits = owner.__wrapped__, name in COMMITS
@@ -59,6 +71,8 @@ class Guard:
             return end(await coroutine)
 
         def call(*arguments: Any, **options: Any) -> Any:
+            if self._has_ended and name != "close":
+                self._refuse_late()
             if name == "rollback":
                 self._has_rolled_back = True
             elif name != "close":
@@ -66,6 +80,8 @@ class Guard:
                     self._has_rolled_back = True
                 self._check()
             result = function(*arguments, **options)
+            if self._has_ended and name != "close":  # The batch may have ended during the call.
+                self._refuse_late()
             if result is target and not commits:
                 return owner
             if self._is_async:
@@ -78,6 +94,22 @@ class Guard:
             return end(result)
 
         return call
+
+    def _caller(self) -> object:
+        """Returns the running task, or else the thread."""
+        try:
+            return asyncio.current_task() if self._is_async else threading.current_thread()
+        except RuntimeError:  # This thread has no event loop.
+            return None
+
+    def _refuse_late(self) -> None:
+        """Raises unless a later handler of the instance makes the call, on an object that it has kept."""
+        if self._caller() is not self._runner:
+            error = RuntimeError("`sql` was used after its handler had returned: wait for all its statements")
+            on_late, self._on_late = self._on_late, None
+            if on_late:
+                on_late(error)
+            raise error
 
     def _check(self) -> None:
         if self._has_rolled_back or (not self._has_committed and self._link.is_idle()):

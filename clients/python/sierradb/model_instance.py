@@ -73,6 +73,7 @@ class Instance:
         self._count, self._pause_s = FIRST_BATCH_EVENTS, 0.0
         self._is_caught_up = self._is_in_batch = False
         self._error: Exception | None = None
+        self._lateness: Exception | None = None  # the error of a late call, until the row says that it is torn
 
     def run(self) -> Operation[None]:
         """Applies batches until the instance is stopped, and waits through any outage."""
@@ -110,11 +111,25 @@ class Instance:
         """Takes steps on one connection."""
         row = yield from self.table.read()
         yield from self.table.probe()
+        if (yield from self._write_tear()):
+            row = yield from self.table.read()
         self._note_start()
         while self.loop.goes_on():
             yield from self._step(row)
+            yield from self._write_tear()
             if self.loop.goes_on():
                 row = yield from self.table.read()
+
+    def _note_late(self, error: Exception) -> None:
+        logger.error("the read model %s is torn: correct its handler, and call `reset`", self._name, exc_info=error)
+        self._lateness = error
+
+    def _write_tear(self) -> Operation[bool]:
+        """Records in the row that a late call's change is missing. Returns whether there was one."""
+        if error := self._lateness:
+            yield from self.table.tear(error)
+            self._lateness = None
+        return error is not None
 
     def _recover(self, error: Exception) -> Operation[None]:
         """Drops the connection, and pauses. The next batch is smaller, since a shorter transaction may get through."""
@@ -135,7 +150,7 @@ class Instance:
             yield from self._source.confirm("0", retries=self.loop.goes_on)
             yield from self.table.insert()
         elif row.is_torn:
-            raise RuntimeError("a handler has committed a part of a batch. Unless it is still running, call `reset`")
+            raise RuntimeError("a handler has committed, or used `sql` too late. Unless it still runs, call `reset`")
         elif row.is_new:
             self._is_caught_up = False
             yield from self._transact(row, Page([], [], "0", has_more=True))
@@ -171,10 +186,9 @@ class Instance:
         if not (mark := (yield from table.claim(row))):
             yield from self._stand_by(row)
             return
-        self._is_in_batch, item = True, None
+        self._is_in_batch, item, guard = True, None, Guard(link)
         try:
             cursor = yield from call(link.connection.cursor)
-            guard = Guard(link)
             sql = guard.wrap(cursor)
             for item in [None] if row.is_new else page.items:
                 if item is None:
@@ -190,10 +204,12 @@ class Instance:
                 if has_committed:
                     yield from table.reclaim(mark)
             item = None
+            guard.end_batch(self._note_late)
             yield from call(cursor.close)  # In SQLite, a query that a handler hasn't read to its end keeps a lock.
             yield from table.advance(mark, page.checkpoint)
             self._count = min(2 * self._count, PAGE_EVENTS) if page.items else self._count
         except Exception as error:
+            guard.end_batch(None)
             yield from self._fail(row, mark, page, item, error)
         self._is_in_batch = False
 

@@ -180,6 +180,11 @@ class Table:
         condition = unchanged(row, row.checkpoint, *[mark] * row.is_new)
         yield from self._change(f"checkpoint = {literal(row.checkpoint)}, {columns}", condition)
 
+    def tear(self, error: Exception) -> Operation[bool]:
+        """Records that the tables lack a change, unless a reset has been faster."""
+        columns = f"checkpoint = {literal(MARK + 'late')}, failure = {literal(class_of(error))}, failed_at = NULL"
+        return self._change(columns, f"checkpoint <> {literal(NEW)}")
+
     def skip(self, position: int, row: Row | None = None) -> Operation[bool]:
         """Records that the event is left out. Returns False unless the model is failing at it, or after this row."""
         columns = f"skipped = skipped || ' {position:d}', {NO_FAILURE}"

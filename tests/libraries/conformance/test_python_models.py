@@ -112,6 +112,51 @@ def in_asyncio(store):
     return lambda function: asyncio.run(main(function))
 
 
+def test_a_late_call_of_another_thread_tears_the_model(db, define, embedded, add):
+    """Nobody looks at the error of such a call, so the status must tell that its row is missing."""
+    kept = []
+    model = define(db, connector(embedded, check_same_thread=False), apply=lambda sql, _: kept.append(sql.connection))
+    model.start()
+    model.wait_for(add("a"), DEADLINE_S)
+    with pytest.raises(RuntimeError, match="had returned"):
+        kept[0].execute("INSERT INTO seen VALUES ('a')")
+    wait_for("the model is torn", lambda: model.status().state == "torn", every=0.02)
+    model.reset()
+    model.wait_for(timeout=DEADLINE_S)
+
+
+@slow
+def test_a_late_call_of_another_task_tears_the_model(define, embedded, add, in_asyncio):
+    async def main(client):
+        kept = []
+        model = define(client, connector(embedded, is_async=True), apply=lambda sql, _: kept.append(sql))
+        model.start()
+        await model.wait_for(add("a"), DEADLINE_S)
+        with pytest.raises(RuntimeError, match="had returned"):
+            await kept[0].execute("INSERT INTO seen VALUES ('a')")
+
+        async def is_torn():
+            return (await model.status()).state == "torn"
+
+        await until(is_torn)
+
+    in_asyncio(main)
+
+
+def test_later_handlers_may_use_a_kept_connection(db, define, embedded, add):
+    kept = []
+
+    def apply(sql, event):
+        kept.append(sql.connection)
+        insert(kept[0], event)
+
+    model = define(db, connector(embedded), apply=apply)
+    model.start()
+    for payload in "ab":
+        model.wait_for(add(payload), DEADLINE_S)
+    assert seen(embedded) == ["a", "b"]
+
+
 def test_mistakes_are_named(db, define, embedded, name):
     """Each of these would otherwise drop a handler's work, read other events than were meant, or never return."""
     async def coroutine(*_):
