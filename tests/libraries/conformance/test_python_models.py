@@ -208,7 +208,8 @@ def test_a_server_without_checkpoints_refuses_a_filter(connect, define, embedded
     proxy.replies["ESCAN"] = [b"-INVALIDARG unexpected string 'AFTER'\r\n"] * 3
     with pytest.raises(RefusedError, match="needs SierraDB"):
         next(db.project(f"$ce-{name}", **{option: ["a"]}))
-    assert "needs SierraDB" in str(define(db, connector(embedded), **{option: ["a"]}).start().exception(DEADLINE_S))
+    with pytest.raises(RefusedError, match="needs SierraDB"):  # from `start` itself, if the instance ends at once
+        define(db, connector(embedded), **{option: ["a"]}).start().result(DEADLINE_S)
 
 
 def test_the_ranges_of_an_erasure():
