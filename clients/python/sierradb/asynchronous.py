@@ -3,7 +3,7 @@
 This file has no protocol logic. Each method starts an operation, a generator that does no I/O but yields effects: send
 commands, call the application's function, sleep, or wait for a future. `run` carries out each effect, and passes its
 result or exception back in. A cancellation isn't passed in, but closes the generator. A worker of a consumer group runs
-as one task for each concurrent handler, and one that renews its leases.
+as one task for each concurrent handler, and two that keep its leases.
 
 A decision or a handler is a function of the application that reads through a view and returns new events. A version
 counts a stream's events from 0, and a position is an event's place in the global order. A checkpoint is the position up
@@ -301,9 +301,9 @@ class AsyncClient:
     async def _work(self, worker: Worker) -> None:
         """Runs a worker's tasks. The calling task ends the worker, so that its cancellation releases the events.
 
-        `keep` renews the leases, and each `serve` handles one event at a time. `finish` waits for the end and calls
-        `resign`, which releases the events that are left."""
-        operations = [worker.keep(), *(worker.serve() for _ in range(worker.options.concurrency))]
+        `keep` renews the leases, `watch` reads their length, and each `serve` handles one event at a time. `finish`
+        waits for the end and calls `resign`, which releases the events that are left."""
+        operations = [worker.keep(), worker.watch(), *(worker.serve() for _ in range(worker.options.concurrency))]
         tasks = [asyncio.create_task(self.run(operation)) for operation in operations]
         try:
             await self.run(worker.finish())

@@ -244,7 +244,7 @@ class Client:
         return self.run(self._session.execute(commands, stream, writes=writes))
 
     def ping(self) -> None:
-        """Tries each listed node once, so that a program with a wrong address fails at its start, and without delay."""
+        """Tries each listed node once. It logs each that fails, and itself fails if none replies."""
         self.run(self._session.ping())
 
     def shutdown(self, timeout: float = 10) -> bool:
@@ -308,8 +308,8 @@ class Client:
 
     def _start(self, worker: Worker, handlers: int) -> None:
         """Starts the worker's threads for leases and shutdown, and `handlers` threads that handle events."""
-        for name, operation in ("sierradb-leases", worker.keep()), ("sierradb-shutdown", worker.finish()):
-            threading.Thread(target=self.run, args=(operation,), name=name, daemon=True).start()
+        for name, operation in ("leases", worker.keep()), ("watch", worker.watch()), ("shutdown", worker.finish()):
+            threading.Thread(target=self.run, args=(operation,), name=f"sierradb-{name}", daemon=True).start()
         for _ in range(handlers):
             threading.Thread(target=self._serve, args=(worker,), name="sierradb-worker", daemon=True).start()
 

@@ -20,9 +20,10 @@ from typing import Any
 from . import groups
 from .effects import Operation
 from .errors import Park, RetryLater, UnavailableError, UnsupportedError
-from .filter_watch import FILTERED_KEYS, FilterWatch
+from .filter_watch import FilterWatch
 from .groups import Delivery
 from .model import Group, Word, milliseconds
+from .nodes import as_map
 from .reading import ALL_FIELDS, BLOCK_MS, PAGE_EVENTS
 from .session import Session
 
@@ -35,12 +36,16 @@ DELAY_MAX = timedelta(days=7)
 
 
 class Consumer:
-    """One worker's membership of a group, under a unique name. Once `goes_on` is False, requests get one try."""
+    """One worker's membership of a group, under a unique name. Once `goes_on` is False, requests get one try.
 
-    def __init__(self, session: Session, group: Group, goes_on: Callable[[], bool]) -> None:
+    `on_lease` gets the group's lease in seconds whenever a fetch has read it."""
+
+    def __init__(
+        self, session: Session, group: Group, goes_on: Callable[[], bool], on_lease: Callable[[float], None]
+    ) -> None:
         self._session, self._group, self._goes_on = session, group, goes_on
         self._place = group.key, group.name
-        self._gate = FilterWatch(group).gate if group.key.startswith(FILTERED_KEYS) else None
+        self._gate = FilterWatch(group, on_lease).gate
         self._name = f"{socket.gethostname()[:100]}-{os.getpid()}-{os.urandom(3).hex()}"
         self.may_have_strays = False  # the server may have events under its name that the worker doesn't hold
 
@@ -82,6 +87,11 @@ class Consumer:
             return set()
         tickets = (delivery.ticket for delivery in deliveries)
         return set((yield from self._ask("XCLAIM", *self._place, self._name, 0, *tickets, "JUSTID")))
+
+    def read_lease(self) -> Operation[float]:
+        """Returns the group's lease in seconds, or 0 if it has none of its own. The request gets one try."""
+        reply = yield from self._session.ask("XGROUP", "CONFIG", *self._place, is_pooled=False, retries=lambda: False)
+        return float(as_map(reply)[b"lease"] / 1000)
 
     def has(self, delivery: Delivery) -> Operation[bool]:
         """Asks whether the event is still pending under this worker's name."""

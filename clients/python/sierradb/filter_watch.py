@@ -1,7 +1,7 @@
-"""Checks a running worker's group again, since a restore or an operator can give it a filter that skips events.
+"""Checks a running worker's group again, since a restore or an operator can narrow its filter or shorten its lease.
 
-The watch is the gate of each fetch. It reads the filter on the fetch's own connection: before the first fetch there,
-and whenever the last check is CHECK_S old. So no fetch reaches a restored store unchecked, not even a retry.
+The watch is the gate of each fetch. It reads both on the fetch's own connection: before the first fetch there, and
+whenever the last check is CHECK_S old. So no fetch reaches a restored store unchecked, not even a retry.
 
 A check needs all buckets (shards), but a group must go on while one is down. After a check without an answer, fetches
 therefore pass unchecked for PAUSE_S, but only to the servers that were running at the last good check. ELEADER tells
@@ -9,6 +9,7 @@ them by their boot ids, which change at each start. A restore always starts a ne
 
 import functools
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -21,8 +22,6 @@ from .model import Group
 from .nodes import as_map
 
 CHECK_S, PAUSE_S = 2.0, 20.0
-# Only the groups of these keys can have a filter.
-FILTERED_KEYS = "$all", "$ce-", "$partition-"
 # The server says this while a change of the filter is under way, and after one that has failed.
 MIXED_FILTERS = "hasn't reached all buckets"
 
@@ -37,10 +36,10 @@ class Server:
 
 
 class FilterWatch:
-    """The checks of one worker, which has one fetch at a time."""
+    """The checks of one worker, which has one fetch at a time. `on_lease` gets each lease that is read, in seconds."""
 
-    def __init__(self, group: Group) -> None:
-        self._group = group
+    def __init__(self, group: Group, on_lease: Callable[[float], None]) -> None:
+        self._group, self._on_lease = group, on_lease
         self._servers: WeakKeyDictionary[object, Server] = WeakKeyDictionary()
         self._checked_boots: list[Any] = []
         self._due_at = self._paused_until = 0.0
@@ -68,5 +67,7 @@ class FilterWatch:
         self._due_at = self._paused_until = 0.0
         if isinstance(reply, Exception):
             raise exceptions.TryAgainError(str(reply))
-        require_cover(self._group, as_map(reply)[b"filter"])
+        found = as_map(reply)
+        require_cover(self._group, found[b"filter"])
+        self._on_lease(found[b"lease"] / 1000)
         server.is_checked, self._checked_boots, self._due_at = True, server.boots, time.monotonic() + CHECK_S

@@ -8,7 +8,7 @@ runs the handler, whose reads a Decision turns into guards of the commit. The Co
 the Backlog has the waiting and the running events.
 
 A worker is one consumer. `serve` runs once for each concurrent handler, and whichever finds nothing to begin fetches
-for all. `keep` and `finish` run beside them. A worker holds an event only while it is about to handle it:
+for all. `keep`, `watch` and `finish` run beside them. A worker holds an event only while it is about to handle it:
 
 * It gives back the later events of a key whose handler has failed.
 * It gives back all waiting events when no handler has begun for a third of the lease, and when it is stopped.
@@ -38,6 +38,7 @@ from .errors import (
     UnknownOutcomeError,
     UnsupportedError,
 )
+from .filter_watch import CHECK_S, PAUSE_S
 from .groups import Delivery, Terms
 from .hooks import caused_by, with_metadata
 from .keys import key_of
@@ -84,7 +85,7 @@ class Worker:
         self.loop = session.loops.begin(options.stop, follows=options.follow)
         self.done = Ending()
         self.done.set_running_or_notify_cancel()
-        self._consumer = Consumer(session, group, self.loop.goes_on)
+        self._consumer = Consumer(session, group, self.loop.goes_on, self._on_lease)
         self._terms: Terms | None = None
         self._lock, self._backlog = threading.RLock(), Backlog()
         self._changed: Future[None] = Future()  # is done when there may be something new to begin, or to fetch
@@ -132,6 +133,18 @@ class Worker:
                 logger.warning("%s can't keep its leases: %s", self._title, error)
             yield Sleep(TICK_S)
 
+    def watch(self) -> Operation[None]:
+        """Reads the group's lease while handlers run, because a busy worker has no fetch that would."""
+        due_at = time.monotonic() + CHECK_S
+        while not self.loop.ended.done():
+            if self._backlog.running and time.monotonic() >= due_at:
+                try:
+                    self._on_lease((yield from self._consumer.read_lease()))
+                    due_at = time.monotonic() + CHECK_S
+                except Error:  # A bucket may be down. The next fetch reports what is worse.
+                    due_at = time.monotonic() + PAUSE_S
+            yield Sleep(TICK_S)
+
     def finish(self) -> Operation[None]:
         """Ends the worker after its handlers, or at the cutoff, the time at which a shutdown stops waiting for them."""
         yield Wait(self.loop.may_end, threading.TIMEOUT_MAX)
@@ -165,6 +178,17 @@ class Worker:
             deadline = min(deadline or math.inf, time.monotonic() + GIVE_BACK_S)
             yield from self._consumer.give_back((yield from self._consumer.pending(deadline)), deadline)
 
+    def _on_lease(self, lease_s: float) -> None:
+        """Adopts a shorter lease, and has the held events renewed at once. Under a longer one, renewals are in time."""
+        with self._lock:
+            terms = self._terms
+            if not terms or not 0 < lease_s < terms.lease_s:
+                return
+            self._terms, self._renewed_at = terms._replace(lease_s=lease_s), -math.inf
+            for one in self._backlog.all():
+                one.leased_until = 0.0
+        logger.warning("%s adopts the group's shorter lease of %d ms", self._title, round(lease_s * 1000))
+
     def _announce(self) -> None:
         with self._lock:
             changed, self._changed = self._changed, Future()
@@ -194,14 +218,16 @@ class Worker:
 
         A fetch that returns None must be repeated, and so doesn't show that the group is drained."""
         options = self.options
-        terms = self._terms = self._terms or (yield from groups.create(self._session, self._group, self.loop.goes_on))
+        if not self._terms:
+            self._terms = yield from groups.create(self._session, self._group, self.loop.goes_on)
         with self._lock:
             held, handling = {one.delivery.entry for one in self._backlog.all()}, self._handling
         asked_at, count = time.monotonic(), min(options.batch * (options.concurrency - handling), PAGE_EVENTS)
         deliveries = yield from self._consumer.fetch(count, held, blocks=options.follow)
         if deliveries:
             with self._lock:
-                self._backlog.waiting += [Held(one, self._key_of(one), asked_at + terms.lease_s) for one in deliveries]
+                until = asked_at + self._terms.lease_s
+                self._backlog.waiting += [Held(one, self._key_of(one), until) for one in deliveries]
                 self._renewed_at = self._renewed_at if held else asked_at
         elif deliveries is not None and not options.follow:
             self._is_drained = not held and not handling

@@ -18,7 +18,7 @@ import { FilterWatch } from "./filter-watch.js";
 import type { Group } from "./groups.js";
 import type { Loop } from "./loops.js";
 import { BLOCK_MS, PAGE_EVENTS } from "./reading.js";
-import type { Command, Word } from "./resp.js";
+import { asMap, type Command, type Word } from "./resp.js";
 import { isOutage, type RequestOptions, type Session } from "./session.js";
 import { now } from "./waiting.js";
 
@@ -38,6 +38,8 @@ export class Consumer {
   /** The server may have events under this consumer's name that the worker doesn't hold. */
   #mayHaveStrays = false;
   readonly #watch: FilterWatch;
+  /** Gets the group's lease whenever a fetch has read it. */
+  onLease: (leaseMs: number) => void = () => {};
 
   /** Once the loop is stopped, each request gets one try. */
   constructor(
@@ -45,7 +47,7 @@ export class Consumer {
     private readonly group: Group,
     private readonly loop: Loop,
   ) {
-    this.#watch = new FilterWatch(group);
+    this.#watch = new FilterWatch(group, (leaseMs) => this.onLease(leaseMs));
   }
 
   /**
@@ -75,6 +77,12 @@ export class Consumer {
     const { key, name } = this.group;
     const command = ["XCLAIM", key, name, this.#name, 0, ...tickets, "JUSTID"] as const;
     return new Set(tickets.length ? (await this.#ask<Buffer[]>(command)).map(idOf) : []);
+  }
+
+  /** Resolves to the group's lease, or to 0 if it has none of its own. The request gets one try. */
+  async readLease(signal: AbortSignal): Promise<number> {
+    const command = ["XGROUP", "CONFIG", this.group.key, this.group.name] as const;
+    return asMap<{ lease: number }>(await this.#ask(command, { stop: AbortSignal.abort(), signal })).lease;
   }
 
   /** Resolves to false if this delivery has ended. A stop doesn't end the retries, because the work is done. */

@@ -1,7 +1,7 @@
-// Checks a running worker's group again, since a restore or an operator can give it a filter that skips events.
+// Checks a running worker's group again, since a restore or an operator can narrow its filter or shorten its lease.
 //
-// The watch is the gate of each fetch. It reads the filter on the fetch's own connection: before the first fetch there,
-// and whenever the last check is CHECK_MS old. So no fetch reaches a restored store unchecked, not even a retry.
+// The watch is the gate of each fetch. It reads both on the fetch's own connection: before the first fetch there, and
+// whenever the last check is CHECK_MS old. So no fetch reaches a restored store unchecked, not even a retry.
 //
 // A check needs all buckets (shards), but a group must go on while one is down. After a check without an answer,
 // fetches therefore pass unchecked for PAUSE_MS, but only to the servers that were running at the last good check.
@@ -13,10 +13,8 @@ import type { Ask, Gate } from "./node.js";
 import { asMap } from "./resp.js";
 import { now } from "./waiting.js";
 
-const CHECK_MS = 2000;
-const PAUSE_MS = 20_000;
-// Only the groups of these keys can have a filter.
-const FILTERED_KEY = /^\$(all$|ce-|partition-)/;
+export const CHECK_MS = 2000;
+export const PAUSE_MS = 20_000;
 // The server says this while a change of the filter is under way, and after one that has failed.
 const MIXED_FILTERS = "hasn't reached all buckets";
 
@@ -27,29 +25,33 @@ interface Server {
   isChecked?: boolean;
 }
 
-/** The checks of one worker, which has one fetch at a time. */
+/** The checks of one worker, which has one fetch at a time. `onLease` gets each lease that is read. */
 export class FilterWatch implements Gate {
   readonly #servers = new WeakMap<object, Server>();
   #checkedBoots: string[] = [];
   #dueAt = -Infinity;
   #pausedUntil = -Infinity;
 
-  constructor(private readonly group: Group) {}
+  constructor(
+    private readonly group: Group,
+    private readonly onLease: (leaseMs: number) => void,
+  ) {}
 
   async pass(connection: object, ask: Ask): Promise<void> {
-    if (!FILTERED_KEY.test(this.group.key)) return;
     const server = this.#servers.get(connection) ?? (await serverOf(ask));
     this.#servers.set(connection, server);
     const isKnown = server.isChecked || (server.boot && this.#checkedBoots.includes(server.boot));
     if ((server.isChecked && now() < this.#dueAt) || (isKnown && now() < this.#pausedUntil)) return;
-    requireCover(this.group, await this.#readFilter(ask));
+    const { filter, lease } = await this.#readSettings(ask);
+    requireCover(this.group, filter.map(String));
+    this.onLease(lease);
     server.isChecked = true;
     this.#checkedBoots = server.boots;
     this.#dueAt = now() + CHECK_MS;
   }
 
   /** Begins a pause, which an answer ends. */
-  async #readFilter(ask: Ask): Promise<string[]> {
+  async #readSettings(ask: Ask): Promise<{ filter: Buffer[]; lease: number }> {
     this.#pausedUntil = now() + PAUSE_MS;
     const reply = await ask(["XGROUP", "CONFIG", this.group.key, this.group.name]).catch((error) => {
       if (!(error instanceof Failure && error.message.includes(MIXED_FILTERS))) throw error;
@@ -57,7 +59,7 @@ export class FilterWatch implements Gate {
     });
     this.#dueAt = this.#pausedUntil = -Infinity;
     if (reply instanceof Failure) throw reply;
-    return asMap<{ filter: Buffer[] }>(reply).filter.map(String);
+    return asMap(reply);
   }
 }
 

@@ -16,6 +16,7 @@ import { Backlog, type Held } from "./backlog.js";
 import { atLeast } from "./checks.js";
 import { Consumer, type Entry, idOf } from "./consumer.js";
 import { RetryLater } from "./errors.js";
+import { CHECK_MS, PAUSE_MS } from "./filter-watch.js";
 import { type Group, setUp, type Terms } from "./groups.js";
 import { type Handler, Handling } from "./handling.js";
 import { keyOf } from "./keys.js";
@@ -81,6 +82,9 @@ class Worker {
 
   async run(): Promise<void> {
     const { signal } = this.loop.stop;
+    const ended = new AbortController();
+    const watching = this.#watch(ended.signal);
+    this.consumer.onLease = (leaseMs) => this.#onLease(leaseMs);
     const stopListening = onAbort(signal, () => this.#start(this.#giveBack(this.#backlog.takeWaiting())));
     for (let goesOn = true; goesOn && !signal.aborted; ) {
       const changed = new Promise<void>((resolve) => {
@@ -92,6 +96,8 @@ class Worker {
     stopListening();
     this.#start(this.#giveBack(this.#backlog.takeWaiting()));
     while (this.#tasks.size) await Promise.all(this.#tasks);
+    ended.abort();
+    await watching;
     clearInterval(this.#timer);
     await this.consumer.resign().catch(() => {}); // the leases then expire
     if (this.#failure) throw this.#failure.error;
@@ -117,11 +123,44 @@ class Worker {
 
   async #setUp(): Promise<Terms> {
     this.#terms = await setUp(this.session, this.group, this.loop.stop.signal);
-    const everyMs = Math.min(this.#terms.leaseMs / RENEWALS_PER_LEASE, RENEWAL_MS_MAX);
-    this.#timer = setInterval(() => {
-      if (!this.#isRenewing && this.#backlog.running.size) this.#start(this.#keep(everyMs));
-    }, everyMs);
+    this.#scheduleRenewals(this.#terms.leaseMs);
     return this.#terms;
+  }
+
+  /** Renews the leases now, and then several times in each lease. */
+  #scheduleRenewals(leaseMs: number): void {
+    const everyMs = Math.min(leaseMs / RENEWALS_PER_LEASE, RENEWAL_MS_MAX);
+    const keep = () => {
+      if (!this.#isRenewing && this.#backlog.running.size) this.#start(this.#keep(everyMs));
+    };
+    clearInterval(this.#timer);
+    this.#timer = setInterval(keep, everyMs);
+    keep();
+  }
+
+  /** Reads the group's lease while handlers run, because a busy worker has no fetch that would. */
+  async #watch(ended: AbortSignal): Promise<void> {
+    for (let pauseMs = CHECK_MS; ; ) {
+      await sleepUntil(now() + pauseMs, ended);
+      if (ended.aborted) return;
+      pauseMs = CHECK_MS;
+      try {
+        const leaseMs = this.#backlog.running.size ? await this.consumer.readLease(ended) : 0;
+        if (!ended.aborted) this.#onLease(leaseMs);
+      } catch {
+        pauseMs = PAUSE_MS; // A bucket may be down. The next fetch reports what is worse.
+      }
+    }
+  }
+
+  /** Adopts a shorter lease, also for the held events. Under a longer one, renewals are in time. */
+  #onLease(leaseMs: number): void {
+    if (!this.#terms || !(leaseMs > 0 && leaseMs < this.#terms.leaseMs)) return;
+    this.#terms.leaseMs = leaseMs;
+    for (const held of this.#backlog.all()) held.leasedUntil = 0;
+    this.#scheduleRenewals(leaseMs);
+    const { name, key } = this.group;
+    this.session.logger.warn(`the worker of ${name} on ${key} adopts the group's shorter lease of ${leaseMs} ms`);
   }
 
   /**
@@ -212,8 +251,9 @@ class Worker {
 
   /** Renews all leases, and forgets the waiting events that have gone to other workers. */
   async #renew(): Promise<void> {
-    const [all, until] = [this.#backlog.all(), now() + (this.#terms?.leaseMs ?? 0)];
+    const [all, askedAt] = [this.#backlog.all(), now()];
     const own = await this.consumer.claim(all.map(({ ticket }) => ticket));
+    const until = askedAt + (this.#terms?.leaseMs ?? 0);
     for (const held of all) Object.assign(held, { leasedUntil: until, isLost: !own.has(idOf(held.ticket)) });
     this.#backlog.takeWaiting(({ isLost }) => isLost);
   }

@@ -6,6 +6,7 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
+import java.util.function.LongConsumer;
 
 /**
  * Sends the requests by which a worker takes, renews and releases a consumer group's events.
@@ -53,12 +54,15 @@ final class Consumer {
   // The server may have events under this consumer's name that the worker doesn't hold.
   private volatile boolean mayHaveStrays;
 
-  /** Once the loop is stopped, each request gets one try. */
-  Consumer(Session session, Group group, Loop loop) {
+  /**
+   * Once the loop is stopped, each request gets one try. The function gets the group's lease
+   * whenever a fetch has read it.
+   */
+  Consumer(Session session, Group group, Loop loop, LongConsumer onLease) {
     this.session = session;
     this.group = group;
     this.loop = loop;
-    watch = new FilterWatch(group);
+    watch = new FilterWatch(group, onLease);
   }
 
   Group.Terms setUp() {
@@ -99,6 +103,12 @@ final class Consumer {
     }
     Request request = request("XCLAIM", group.key, group.name, name, 0, tickets, "JUSTID");
     return Set.copyOf(request.send().list(Reply::text));
+  }
+
+  /** Returns the group's lease, or 0 if it has none of its own. The request gets one try. */
+  long readLease() {
+    Request request = request("XGROUP", "CONFIG", group.key, group.name);
+    return request.unless(() -> true).send().get("lease").number();
   }
 
   /**

@@ -3,15 +3,15 @@ package io.sierradb;
 import java.util.List;
 import java.util.Map;
 import java.util.WeakHashMap;
-import java.util.stream.Stream;
+import java.util.function.LongConsumer;
 
 /**
- * Checks a running worker's group again, since a restore or an operator can give it a filter that
- * skips events. A worker has one fetch at a time, so its watch needs no lock.
+ * Checks a running worker's group again, since a restore or an operator can narrow its filter or
+ * shorten its lease. A worker has one fetch at a time, so its watch needs no lock.
  *
- * <p>The watch is the gate of each fetch. It reads the filter on the fetch's own connection: before
- * the first fetch there, and whenever the last check is CHECK_MS old. So no fetch reaches a
- * restored store unchecked, not even a retry.
+ * <p>The watch is the gate of each fetch. It reads both on the fetch's own connection: before the
+ * first fetch there, and whenever the last check is CHECK_MS old. So no fetch reaches a restored
+ * store unchecked, not even a retry.
  *
  * <p>A check needs all buckets (shards), but a group must go on while one is down. After a check
  * without an answer, fetches therefore pass unchecked for PAUSE_MS, but only to the servers that
@@ -19,8 +19,8 @@ import java.util.stream.Stream;
  * start. A restore always starts a new server.
  */
 final class FilterWatch implements Node.Gate {
-  private static final long CHECK_MS = 2000;
-  private static final long PAUSE_MS = 20_000;
+  static final long CHECK_MS = 2000;
+  static final long PAUSE_MS = 20_000;
   // The server says this while a change of the filter is under way, and after one that has failed.
   private static final String MIXED_FILTERS = "hasn't reached all buckets";
 
@@ -28,22 +28,20 @@ final class FilterWatch implements Node.Gate {
   private record Server(long boot, List<Long> boots, boolean isChecked) {}
 
   private final Group group;
-  private final boolean mayHaveFilter;
+  private final LongConsumer onLease;
   private final Map<Connection, Server> servers = new WeakHashMap<>();
   private List<Long> checkedBoots = List.of();
   private long dueAt = Long.MIN_VALUE;
   private long pausedUntil = Long.MIN_VALUE;
 
-  FilterWatch(Group group) {
+  /** The function gets each lease that is read, in milliseconds. */
+  FilterWatch(Group group, LongConsumer onLease) {
     this.group = group;
-    mayHaveFilter = Stream.of("$all", "$ce-", "$partition-").anyMatch(group.key::startsWith);
+    this.onLease = onLease;
   }
 
   @Override
   public void pass(Connection connection, long until) throws Failure {
-    if (!mayHaveFilter) {
-      return;
-    }
     if (!servers.containsKey(connection)) {
       servers.put(connection, serverOf(connection, until));
     }
@@ -52,19 +50,21 @@ final class FilterWatch implements Node.Gate {
     if ((server.isChecked && Time.now() < dueAt) || (isKnown && Time.now() < pausedUntil)) {
       return;
     }
-    group.requireCover(readFilter(connection, until));
+    Reply found = readSettings(connection, until);
+    group.requireCover(found.get("filter").list(Reply::text));
+    onLease.accept(found.get("lease").number());
     servers.put(connection, new Server(server.boot, server.boots, true));
     checkedBoots = server.boots;
     dueAt = Time.now() + CHECK_MS;
   }
 
   /** Begins a pause, which an answer ends. */
-  private List<String> readFilter(Connection connection, long until) throws Failure {
+  private Reply readSettings(Connection connection, long until) throws Failure {
     pausedUntil = Time.now() + PAUSE_MS;
     try {
       Reply found = ask(connection, until, "XGROUP", "CONFIG", group.key, group.name);
       pausedUntil = Long.MIN_VALUE;
-      return found.get("filter").list(Reply::text);
+      return found;
     } catch (Failure e) {
       if (!e.getMessage().contains(MIXED_FILTERS)) {
         throw e;

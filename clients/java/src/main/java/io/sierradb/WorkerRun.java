@@ -54,11 +54,12 @@ final class WorkerRun<E> {
   private long changes;
   private boolean isFetching;
   private boolean isDrained;
+  private Future<?> renewals = CompletableFuture.completedFuture(null);
 
   WorkerRun(Worker.Settings<E> settings, Loop loop) {
     this.settings = settings;
     this.loop = loop;
-    consumer = new Consumer(settings.session(), settings.group(), loop);
+    consumer = new Consumer(settings.session(), settings.group(), loop, this::onLease);
     String name = "sierradb-" + settings.group().name;
     timer = new ScheduledThreadPoolExecutor(1, task -> Loop.daemon(name + "-timer", task));
     timer.setRemoveOnCancelPolicy(true);
@@ -151,8 +152,9 @@ final class WorkerRun<E> {
   /** Renews all leases, and forgets the waiting events that have gone to other workers. */
   void renew() {
     List<Held> all = backlog.all();
-    long until = Time.now() + terms.leaseMs();
+    long askedAt = Time.now();
     Set<String> own = consumer.claim(ticketsOf(all));
+    long until = askedAt + terms.leaseMs();
     for (Held held : all) {
       held.leasedUntil = until;
       held.isLost = !own.contains(held.delivery.id());
@@ -207,17 +209,17 @@ final class WorkerRun<E> {
   private void fetch(long seenChanges) {
     if (terms == null) {
       terms = consumer.setUp();
-      long everyMs = Math.max(terms.leaseMs() / RENEWALS_PER_LEASE, 1);
-      Runnable keep = () -> tasks.execute(() -> logFailure(() -> keep(everyMs)));
-      timer.scheduleWithFixedDelay(keep, everyMs, everyMs, TimeUnit.MILLISECONDS);
+      scheduleRenewals();
+      scheduleWatch(FilterWatch.CHECK_MS);
     }
     int busy = handling.get();
     Set<String> held =
         backlog.all().stream().map(one -> one.delivery.id()).collect(Collectors.toSet());
-    long until = Time.now() + terms.leaseMs();
+    long askedAt = Time.now();
     long count = (long) settings.batch() * (settings.concurrency() - busy);
     var fetched =
         consumer.fetch((int) Math.min(count, Cursor.PAGE_EVENTS), held, settings.follows());
+    long until = askedAt + terms.leaseMs();
     backlog.add(
         fetched.orElse(List.of()).stream().map(one -> new Held(one, keyOf(one), until)).toList());
     if (!settings.follows() && fetched.filter(List::isEmpty).isPresent()) {
@@ -227,6 +229,46 @@ final class WorkerRun<E> {
           awaitChange(seenChanges); // a running handler may make further events ready
         }
       }
+    }
+  }
+
+  /** Renews the leases now, and then several times in each lease. */
+  private synchronized void scheduleRenewals() {
+    long everyMs = Math.max(terms.leaseMs() / RENEWALS_PER_LEASE, 1);
+    Runnable keep = () -> tasks.execute(() -> logFailure(() -> keep(everyMs)));
+    renewals.cancel(false);
+    if (!timer.isShutdown()) {
+      renewals = timer.scheduleWithFixedDelay(keep, 0, everyMs, TimeUnit.MILLISECONDS);
+    }
+  }
+
+  private synchronized void scheduleWatch(long ms) {
+    if (!timer.isShutdown()) {
+      timer.schedule(() -> tasks.execute(this::watch), ms, TimeUnit.MILLISECONDS);
+    }
+  }
+
+  /** Reads the group's lease while handlers run, because a busy worker has no fetch that would. */
+  private void watch() {
+    try {
+      if (handling.get() > 0) {
+        onLease(consumer.readLease());
+      }
+      scheduleWatch(FilterWatch.CHECK_MS);
+    } catch (SierraException e) {
+      // A bucket may be down. The next fetch reports what is worse.
+      scheduleWatch(FilterWatch.PAUSE_MS);
+    }
+  }
+
+  /** Adopts a shorter lease, also for the held events. Under a longer one, renewals are in time. */
+  private synchronized void onLease(long leaseMs) {
+    if (leaseMs > 0 && leaseMs < terms.leaseMs()) {
+      terms = new Group.Terms(leaseMs, terms.isByStream());
+      backlog.all().forEach(held -> held.leasedUntil = 0);
+      scheduleRenewals();
+      Session.LOG.warn(
+          "the worker of {} adopts the group's shorter lease of {} ms", settings.group(), leaseMs);
     }
   }
 
@@ -277,7 +319,9 @@ final class WorkerRun<E> {
     if (handling.get() > 0) {
       Session.LOG.warn("{} gives back the events of unfinished handlers", settings.group());
     }
-    timer.shutdownNow();
+    synchronized (this) {
+      timer.shutdownNow();
+    }
     tasks.shutdown();
     threads.forEach(Thread::interrupt);
     var givenBack = new CompletableFuture<Void>();
