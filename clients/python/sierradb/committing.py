@@ -181,6 +181,8 @@ def append(
     """Implements Client.append. The application can safely repeat it with the same `key`."""
     if not events:
         raise ValueError("an append needs at least one event")
+    if key is not None and not key:
+        raise ValueError("an append's key must not be empty")
     if wrong := [event for event in events if not isinstance(event, NewEvent)]:
         raise TypeError(f"expected a NewEvent, not a {type(wrong[0]).__name__}: pass several as append(*events)")
     commit = Commit(events, expected, conditions=[Condition(unless, 0)] if unless else [])

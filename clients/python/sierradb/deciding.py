@@ -49,7 +49,7 @@ def decide(
     """Validates the command's id and scope, and runs the command inside the application's hooks."""
     if isinstance(command_id, UUID):
         command_id = str(command_id)
-    elif command_id == "":
+    elif isinstance(command_id, str | bytes) and not command_id:
         raise ValueError("a command's id must not be empty")
     elif command_id is not None and not isinstance(command_id, str | bytes):
         raise TypeError(f"a command's id must be a string or a UUID, not {command_id!r:.100}")
