@@ -69,6 +69,8 @@ UNSUPPORTED = re.compile(
 )
 # After such a refusal, callers take the older path, their fallback without the feature, for this long.
 OLDER_S = 60.0
+# Once a node has answered a ping, each further one gets only this long.
+FURTHER_PING_S = 2.0
 TLS_MISTAKES = ssl.SSLCertVerificationError, FileNotFoundError, IsADirectoryError
 logger = logging.getLogger("sierradb")
 
@@ -288,19 +290,26 @@ class Session:
         return self.request(commands, stream, writes=writes, is_pooled=not blocks, is_raw=True)
 
     def ping(self) -> Operation[None]:
-        """Pings the listed nodes in turn. The first that replies gets the next requests."""
+        """Pings the listed nodes in turn. The first that replies gets the next requests. Failures are logged."""
         failures = Unreached()
-        while node := next((node for node in self.nodes.listed if node not in failures), None):  # lookups add more
+        reached: list[Node] = []
+        # Lookups add more nodes.
+        while node := next((node for node in self.nodes.listed if node not in failures and node not in reached), None):
+            until = time.monotonic() + FURTHER_PING_S if reached else math.inf
             try:
-                check((yield Send(node, [["PING"]])))
+                check((yield Send(node, [["PING"]], until=until)))
             except (NotSentError, exceptions.RedisError) as error:
                 refusal = refusal_of_unsent(error, node) if isinstance(error, NotSentError) else refusal_of(error, node)
-                if refusal.code not in NOT_DONE | PERHAPS_DONE | {"TLS"}:
+                if not reached and refusal.code not in NOT_DONE | PERHAPS_DONE | {"TLS"}:
                     raise refusal from None
                 failures[node] = refusal
             else:
-                self.nodes.current = node
-                return
+                reached.append(node)
+                self.nodes.current = reached[0]
+        if reached:
+            for node, failure in failures.items():
+                logger.warning("ping has failed at %s (%s): %s", node.address, node.ip or "no address", failure.text)
+            return
         if rejection := failures.rejection(self.nodes):
             raise rejection
         places = " or ".join(f"{failure.address} ({failure.text})" for failure in failures.values())

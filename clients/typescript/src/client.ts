@@ -135,7 +135,7 @@ export class Client<E extends EventType = EventType> {
     return this.#session.request(commands, { ...options, writes: options.writes ?? true, isUnpooled, isRaw: true });
   }
 
-  /** Tries each listed node once, so that a program with a wrong address fails at its start. */
+  /** Tries each listed node once. It logs each that fails, and itself fails if none replies. */
   ping(options: CallOptions = {}): Promise<void> {
     return this.#session.ping(options.signal);
   }

@@ -27,6 +27,8 @@ import type { Command } from "./resp.js";
 import { Router } from "./router.js";
 import { now, sleepUntil } from "./waiting.js";
 
+// Once a node has answered a ping, each further one gets only this long.
+const FURTHER_PING_MS = 2000;
 const PAUSE_MS_MIN = 10;
 const PAUSE_MS_MAX = 500;
 // No retry begins after a deadline. A try that is under way gets this share of the timeout more, to learn its outcome.
@@ -162,9 +164,10 @@ export class Session {
     }
   }
 
-  /** Pings the listed nodes in turn. The first that replies gets the next requests. */
+  /** Pings the listed nodes in turn. The first that replies gets the next requests, and failures are then logged. */
   async ping(signal?: AbortSignal): Promise<void> {
-    const refusals: RefusedError[] = [];
+    const failures = new Map<Node, RefusedError>();
+    let isReached = false;
     const misses = new Misses();
     // A name's further addresses are known only after its first try.
     const tried = new Set<Node>();
@@ -173,17 +176,24 @@ export class Session {
     for (let node = untried(); node; node = untried()) {
       tried.add(node);
       try {
-        await node.send([["PING"]], Infinity, signal);
-        this.#router.current = node;
-        return;
+        await node.send([["PING"]], isReached ? now() + FURTHER_PING_MS : Infinity, signal);
+        if (!isReached) this.#router.current = node;
+        isReached = true;
       } catch (error) {
         signal?.throwIfAborted();
         const refusal = refusalOf(error as Failure, node);
-        if (refusal.code !== "TLS" && !TEMPORARY.includes(refusal.code)) throw refusal;
-        refusals.push(refusal);
+        if (!isReached && refusal.code !== "TLS" && !TEMPORARY.includes(refusal.code)) throw refusal;
+        failures.set(node, refusal);
         misses.add(node, error as Failure);
       }
     }
+    if (isReached) {
+      for (const [{ address, ip = "no address" }, refusal] of failures) {
+        this.logger.warn(`ping has failed at ${address} (${ip}): ${refusal.text}`, refusal);
+      }
+      return;
+    }
+    const refusals = [...failures.values()];
     if (misses.finalRejection(this.#router.listed)) throw refusals.find(({ code }) => code === "TLS");
     const places = refusals.map(({ address, text }) => `${address} (${text})`);
     throw new UnavailableError(`Can't reach SierraDB at ${places.join(" or ")}`);

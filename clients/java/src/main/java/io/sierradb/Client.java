@@ -175,7 +175,7 @@ public final class Client<E> implements AutoCloseable {
     return RawCommands.execute(session, Stream.of(commands).map(Words::new).toList());
   }
 
-  /** Tries each listed node once, so that a program with a wrong address fails at its start. */
+  /** Tries each listed node once. It logs each that fails, and itself fails if none replies. */
   public void ping() {
     session.ping();
   }

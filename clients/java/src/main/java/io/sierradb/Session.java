@@ -1,6 +1,7 @@
 package io.sierradb;
 
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -19,6 +20,8 @@ import org.slf4j.LoggerFactory;
  */
 final class Session {
   static final Logger LOG = LoggerFactory.getLogger("io.sierradb");
+  // Once a node has answered a ping, each further one gets only this long.
+  private static final long FURTHER_PING_MS = 2000;
 
   final Router router;
   final Hooks hooks;
@@ -84,8 +87,9 @@ final class Session {
   }
 
   /**
-   * Pings the nodes of the client's URLs in turn. The first that replies gets the next requests. If
-   * none has, a slow lookup is awaited, at most for the client's timeout if it has one.
+   * Pings the nodes of the client's URLs in turn. The first that replies gets the next requests,
+   * and failures are then logged. If none has, a slow lookup is awaited, at most for the client's
+   * timeout if it has one.
    */
   void ping() {
     long deadline = timeoutMs == 0 ? Time.NEVER : deadline();
@@ -98,6 +102,7 @@ final class Session {
       try {
         node.send(List.of(new Words("PING")), Time.NEVER);
         router.current = node;
+        pingOthers(node, failures);
         return;
       } catch (Failure e) {
         Time.throwIfInterrupted();
@@ -115,6 +120,32 @@ final class Session {
     throw rejection.isPresent()
         ? rejection.get()
         : new UnavailableException("Can't reach SierraDB at " + String.join(" or ", places), null);
+  }
+
+  /** Pings the nodes that are still untried after one has replied, and logs each failure. */
+  private void pingOthers(Node reached, Map<Node, Failure> failures) {
+    var tried = new HashSet<>(failures.keySet());
+    tried.add(reached);
+    failures.remove(reached); // its lookup was slow at first
+    while (true) {
+      Node node =
+          router.listed().stream().filter(one -> !tried.contains(one)).findFirst().orElse(null);
+      if (node == null) {
+        break;
+      }
+      tried.add(node);
+      try {
+        node.send(List.of(new Words("PING")), Time.now() + FURTHER_PING_MS);
+      } catch (Failure e) {
+        Time.throwIfInterrupted();
+        failures.put(node, e);
+      }
+    }
+    failures.forEach(
+        (node, e) -> {
+          String ip = node.ip == null ? "no address" : node.ip.getHostAddress();
+          LOG.warn("ping has failed at {} ({}): {}", node.address, ip, e.getMessage());
+        });
   }
 
   /** A name's further addresses are known only after its first try. */
