@@ -125,6 +125,8 @@ def test_a_worker_goes_on_while_a_bucket_can_t_tell_its_filter(connect, own_stor
                 wait_for("a check is sent", lambda: proxy.commands.count("XGROUP") > checks)
                 db.append(event)
                 wait_for("the second is handled", lambda: len(handled) == 2)
+            # Otherwise the worker would retry its acknowledgement at the closed proxy.
+            wait_for("both are acknowledged", lambda: not db.execute(["XPENDING", "$ce-order", "g"])[0][0])
 
 
 @pytest.mark.slow
