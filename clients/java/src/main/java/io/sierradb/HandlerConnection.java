@@ -11,7 +11,9 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.List;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.locks.ReadWriteLock;
 import java.util.concurrent.locks.ReentrantReadWriteLock;
 import java.util.function.Consumer;
@@ -29,6 +31,9 @@ import java.util.function.Consumer;
  * on the instance's own thread. A late call is refused, so its change is missing. That fails its
  * transaction or, if that is committed, tears the model.
  *
+ * <p>A handler must execute the JDBC batches that it has begun. Their rows would otherwise be lost,
+ * or be stored after a later erasure.
+ *
  * <p>The connection stays open if a handler closes it, as libraries for SQL do that wrap one.
  */
 final class HandlerConnection {
@@ -36,6 +41,8 @@ final class HandlerConnection {
 
   private static final String LATE =
       "sql was used after its handler had returned: a handler must wait for all its statements";
+  private static final String UNSENT =
+      "a handler has called addBatch, and must call executeBatch before it returns";
   private static final Set<Class<?>> GUARDED =
       Set.of(
           Statement.class,
@@ -57,6 +64,9 @@ final class HandlerConnection {
   /** Other threads hold the read lock during their calls, so that a handler's end can wait. */
   private final ReadWriteLock calls = new ReentrantReadWriteLock();
 
+  /** The driver's statements that have a batch which isn't executed yet. */
+  private final Set<Statement> unsent = ConcurrentHashMap.newKeySet();
+
   private volatile Transaction latest;
   private volatile Loan running;
 
@@ -70,6 +80,21 @@ final class HandlerConnection {
     var transaction = new Transaction(table, marked);
     latest = transaction;
     return transaction;
+  }
+
+  /** Returns whether there was a batch. A kept statement would add its rows to those of a retry. */
+  private boolean dropUnsent() throws SQLException {
+    if (unsent.isEmpty()) {
+      return false;
+    }
+    var statements = List.copyOf(unsent);
+    unsent.clear();
+    for (Statement statement : statements) {
+      if (!statement.isClosed()) {
+        statement.clearBatch();
+      }
+    }
+    return true;
   }
 
   /** The handlers' part in the transaction of one batch. */
@@ -89,6 +114,7 @@ final class HandlerConnection {
     /** Calls a handler. The index is that of its item in the batch, or -1 for {@code setup}. */
     void lend(int index, ReadModel.Setup handler) throws Exception {
       var loan = new Loan(this, index);
+      boolean hasUnsent;
       running = loan;
       try {
         handler.run((Connection) new Guard(loan, null, table.sql, Connection.class).proxy);
@@ -96,8 +122,12 @@ final class HandlerConnection {
         running = null;
         calls.writeLock().lock();
         calls.writeLock().unlock();
+        hasUnsent = dropUnsent();
       }
       throwIfSpoiled();
+      if (hasUnsent) {
+        throw new IllegalStateException(UNSENT);
+      }
     }
 
     /** Precedes the commit. From now on, a late call tears the model. */
@@ -214,6 +244,13 @@ final class HandlerConnection {
       }
       if (name.equals("rollback") && arguments == null) { // not to a savepoint
         transaction.hasRolledBack = true;
+      }
+      if (target instanceof Statement statement && name.endsWith("Batch")) {
+        if (name.equals("addBatch")) {
+          unsent.add(statement);
+        } else { // executeBatch, executeLargeBatch or clearBatch
+          unsent.remove(statement);
+        }
       }
       if (name.equals("unwrap")
           && arguments[0] instanceof Class<?> type

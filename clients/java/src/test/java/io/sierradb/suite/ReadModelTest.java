@@ -334,6 +334,33 @@ final class ReadModelTest {
   }
 
   @Test
+  void aBatchThatIsNotExecutedFailsItsEvent() throws Exception {
+    var executes = new AtomicBoolean();
+    var model =
+        model(this::connect)
+            .apply(
+                (sql, event) -> {
+                  try (var insert = sql.prepareStatement("INSERT INTO seen VALUES (?)")) {
+                    insert.setLong(1, event.version());
+                    insert.addBatch();
+                    if (executes.get()) {
+                      insert.executeBatch();
+                    }
+                  }
+                });
+    long position = append();
+    model.start();
+    until(
+        () ->
+            model.status().position().orElse(0) >= position
+                || model.status().failure().isPresent());
+    assertEquals(Optional.of("IllegalStateException"), model.status().failure());
+    executes.set(true);
+    model.waitFor(position, LONG);
+    assertEquals(List.of("0"), seen());
+  }
+
+  @Test
   void aSetupThatFailsAfterItsDdlRunsAgain() throws Exception {
     var isBroken = new AtomicBoolean(true);
     var model = model(this::connect);
