@@ -33,7 +33,7 @@ def erase(session: Session, stream: str, versions: Iterable[int] | None) -> Oper
 
     The snapshots go first, so that no event is erased if the server refuses to erase them. They also go last, when no
     new one can have the erased content. The highest receipt covers the others."""
-    listed = sorted(set(versions or ()))
+    listed = [] if versions is None else sorted(set(versions))
     pages = [None] if versions is None else [listed[at : at + PAGE_EVENTS] for at in range(0, len(listed), PAGE_EVENTS)]
     try:
         yield from erase_snapshots(session, stream, warns=False)

@@ -118,3 +118,10 @@ def test_a_temporary_node_can_forbid_erasures_as_a_real_one_does():
         db.append(NewEvent("person-7", "Registered"))
         with pytest.raises(RefusedError, match="deletion.streams"):
             db.erase("person-7")
+
+
+@pytest.mark.parametrize("version", [0, 1])
+def test_a_bare_version_is_no_list_of_versions_to_erase(db, name, version):
+    db.append(NewEvent(name, "E"), NewEvent(name, "E"))
+    with pytest.raises(TypeError, match="not iterable"):
+        db.erase(name, version)
