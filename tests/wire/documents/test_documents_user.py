@@ -18,7 +18,7 @@ from support.timing import DEADLINE_S
 
 @pytest.mark.slow
 def test_the_user_of_a_library(start: Callable[..., Node], tmp_path: Path) -> None:
-    [line] = re.findall(r"^user .*\n", doc_tables.read("docs/reference/libraries.md"), re.M)
+    [line] = re.findall(r"^user shop .*\n", doc_tables.read("docs/reference/libraries.md"), re.M)
     users = tmp_path / "users"
     users.write_text(line)
     users.chmod(0o600)
