@@ -138,7 +138,7 @@ REFERENCE = "docs/reference/commands.md"
 # Table -> the document that has it.
 TABLES = {"commands": (commands, REFERENCE), "as in Redis": (as_in_redis, REFERENCE),
           "configuration": (config, "docs/reference/configuration.md"),
-          "errors": (errors, "docs/guides/connecting.md"), "metrics": (metrics, "docs/reference/metrics.md"),
+          "errors": (errors, REFERENCE), "metrics": (metrics, "docs/reference/metrics.md"),
           "operator commands": (operator_commands, "docs/reference/command-line.md")}
 
 

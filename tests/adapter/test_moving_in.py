@@ -1,5 +1,5 @@
-"""Tests the migration program of docs/guides/moving.md, which copies applications of the `eventsourcing` library from
-SQLite to SierraDB. Receipts, which follows Bank's deposits, must miss none and repeat none across the move.
+"""Tests the migration program of docs/reference/other-stores.md, which copies applications of the `eventsourcing`
+library from SQLite to SierraDB. Receipts, which follows Bank's deposits, must miss none and repeat none.
 
 The program's `move` copies one application's events, and `resume` lets a follower go on after the copied notifications.
 Without the SQLite settings, an application uses SierraDB, by the variables of the fixture `env`."""
@@ -22,7 +22,7 @@ def deposit(runner, *amounts):
 
 
 def test_the_program_of_the_manual_moves_an_application_in(env, tmp_path):
-    page, program = Path(ROOT, "docs", "guides", "moving.md").read_text(encoding="utf-8"), {}
+    page, program = Path(ROOT, "docs", "reference", "other-stores.md").read_text(encoding="utf-8"), {}
     exec(re.search(r"^```python.*?\n(.*?)^```", page, re.M | re.S)[1], program)  # noqa: S102
     sqlite = {"PERSISTENCE_MODULE": "eventsourcing.sqlite", "BANK_SQLITE_DBNAME": str(tmp_path / "bank"),
               "RECEIPTS_SQLITE_DBNAME": str(tmp_path / "receipts")}
