@@ -9,7 +9,7 @@ import subprocess
 import threading
 
 import pytest
-from shared.data_files import flip
+from shared.data_files import dump_file, flip
 from support import history, workload
 from support.node import Node, wait_for
 from support.script import Script
@@ -224,8 +224,14 @@ def test_a_running_node_is_verified_to_its_end(stored):
     found = json.loads(node.cli("verify", "--json", node.dir).stdout)
     assert found["ok"] and found["running"] and sum(bucket["events"] for bucket in found["buckets"]) == sent
     sealed, newest = node.segments()[0][0], node.segments()[0][-1]
-    data = open(newest, "rb").read().rstrip(b"\0")
-    for path, at in (sealed, 20000), (newest, 3 * 4096 + 100), (newest, len(data) - 1):
+
+    def closing_batch():
+        last = [line for line in dump_file(node, newest) if "commit_hint" in line and "entries" in line][-1]
+        return last["entries"] == 0 and last
+
+    # A node that falls idle writes one empty batch. That write renews its whole block, and so would undo a flip there.
+    end = wait_for("the empty batch after the last append", closing_batch)["offset"]
+    for path, at in (sealed, 20000), (newest, 3 * 4096 + 100), (newest, end - 1), (newest, end + 20):
         flip(path, at, 1)
         clean, output = node.verify()
         flip(path, at, 1)
