@@ -279,7 +279,7 @@ final class ReadModelTest {
                   }
                 })
             .start();
-    until(() -> model.status().state() != State.BEHIND);
+    until(() -> model.status().state() == State.FAILING);
     assertEquals(OptionalLong.of(late), model.status().failedAt());
     assertEquals(List.of("0"), seen());
   }
