@@ -49,6 +49,7 @@ nav:
       - Consumer groups: guides/groups.md
       - Deadlines and queues: guides/workers.md
       - Deletion and retention: guides/deletion.md
+      - Personal fields: guides/personal.md
       - Running a service: guides/services.md
       - Correcting a mistake: guides/mistakes.md
       - Redis clients and frameworks: guides/clients.md
@@ -74,8 +75,10 @@ nav:
       - Queries: reference/queries.md
       - Groups and schedules: reference/groups.md
       - Deletion: reference/deletion.md
+      - Personal fields: reference/personal.md
       - Subscriptions: reference/subscriptions.md
       - Redis compatibility: reference/redis.md
+      - Coming from another store: reference/other-stores.md
       - Failover settings: reference/failover.md
       - What a rescue changes: reference/rescue.md
       - Writing an adapter: reference/adapters.md
