@@ -1,19 +1,11 @@
-/* The rate limiter that all background merges of a bucket share. A merge works in pieces, and its
- * *class* is its priority: tables of ids, tables of tags, then sorted runs. A piece delays its own
- * class and the later ones.
- *
- * The rate starts at the bucket's even share of the node's budget. It doubles for each segment of
- * backlog above MERGE_BACKLOG_USUAL, up to the share that the supervisor grants. Both shares are
- * lowered while clients append. The rate may exceed the granted share to keep up with those
- * appends, unless the operator has set the budget (`is_limit`).
+/* Computes the rate of merges, and when each class may write its next piece.
  *
  * There are no tokens to save up. A piece is charged after it has ended, by moving the due time of
  * its class to the piece's start plus its bytes at the current rate. An idle bucket thus earns no
  * burst.
  *
  * A backlog counts segments of the log: `uncovered` ones wait for their first merge, and `overdue`
- * is how far a large merge is behind its schedule. The merges are reported as *behind* once some
- * class has had BEHIND_SEGMENTS uncovered for BEHIND_NS, until all have fewer than half as many. */
+ * is how far a large merge is behind its schedule. */
 #include "bucketd/core/merges/pace.h"
 
 #include "bucketd/core/env.h"

@@ -1,16 +1,5 @@
-/* Schedules the background jobs on one set of derived files: a bucket's sorted runs, or its lookup
- * tables of one kind. The files' owner plans and does each job, through `ops`. One job runs at a
- * time, and the kinds have this priority:
- *
- *   erase   takes deleted content out of the files; a sweep always follows
- *   sweep   removes the leftovers, which are the files that the owner doesn't list
- *   merge   writes a piece of a new file, never while there are leftovers
- *   check   reads the files, to find corruption
- *
- * All but the sweep are rate-limited. A failed sweep or merge is retried with backoff. The files
- * can be rebuilt, so they give up their disk space (*room*) when the log needs it.
- *
- * Each turn (event-loop iteration) takes these steps:
+/* Starts the background jobs on one set of derived files. All but the sweep are rate-limited. Each
+ * turn takes these steps:
  *   1. It drops all files if the disk is nearly full.
  *   2. It lets the owner end merges and forget dropped files.
  *   3. If no job runs, it starts the most urgent one that is due.

@@ -1,10 +1,6 @@
-/* Recovers the list of a bucket's sorted runs from their directory, and removes all other files of
- * runs (the *sweep*). A run is a derived copy of consecutive sealed segments, sorted by stream hash
- * and split into files by ranges of hashes. It can be rebuilt, so dropping one is safe for reads.
- *
- * A run must not keep content that its segments have lost. Two fields of a file's header guard
- * that. Its `stamp` shows whether it predates an erasure. Its `families` change when a segment is
- * rewritten without regard to the runs, as by a repair.
+/* Recovers the list of a bucket's sorted runs from their directory, and sweeps all other files of
+ * runs away. A run must not keep content that its segments have lost, which a file's `stamp` and
+ * `families` reveal (format.h).
  *
  * There is no manifest. A start takes these steps:
  *   1. It opens each file, and keeps those that provably belong to this log.
@@ -143,9 +139,7 @@ static bool has_chain(const struct segments *segments, const struct run_header *
     return err == ERR_OK ? chain == header->chain : err != ERR_IO && keeps_unproven(segments);
 }
 
-/* A segment's *edition* is the version of its file, and editions that the runs may trust share a
- * *family*. Each run's file has the sum of its segments' families at the time when it was
- * written. */
+/* Each run's file has the sum of its segments' families at the time when it was written. */
 void runs_check_families(struct runs *runs)
 {
     for (uint32_t i = 0; i < runs_any_count(runs); i++) {

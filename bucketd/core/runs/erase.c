@@ -1,16 +1,11 @@
-/* Takes erased events out of the files of sorted runs, in place, in a background job. A run is a
- * derived copy of segments, sorted by stream hash. Its file has a *slot* for each hash, with a
- * *slice* for each stream, whose *items* are copies or addresses of its newest events. For each
- * hash, it:
+/* Erases in place, in a background job. For each hash, it:
  *   1. reads the slot, and replaces each erased event's copy by one without content;
  *   2. drops all items of the slot if the result doesn't fit, so that readers use the segments;
  *   3. pads the slot to its old length with zeros, and writes it back.
  * A slot never moves, so the directory stays valid. A torn write fails the slot's checksum, and the
  * run is then rebuilt.
  *
- * When all erasures are done, run_erase_stamp writes a new *stamp* into the files' headers. The
- * stamp changes with each compaction that erases. A start drops a file with another stamp, such as
- * one that was put back from a copy of the directory. */
+ * When all erasures are done, run_erase_stamp writes the new stamp into the files' headers. */
 #include "bucketd/core/runs/erase.h"
 
 #include "bucketd/core/log/event.h"

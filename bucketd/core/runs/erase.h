@@ -1,7 +1,6 @@
-/* Takes erased or trimmed content out of a sorted run's file. A run is a derived copy of sealed
- * segments, so compaction must reach it too. Each affected slot (format.h) is rewritten in place at
- * its old length, so the file's directory stays valid. The functions that take a disk block, and
- * run in jobs. */
+/* Takes erased or trimmed content out of a sorted run's file. Each affected slot (format.h) is
+ * rewritten in place at its old length, so the file's directory stays valid. The functions that
+ * take a disk block, and run in jobs. */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"

@@ -1,9 +1,5 @@
-/* Reads one file of a sorted run, which is a derived copy of segments, sorted by stream hash. The
- * file has a header, a *slot* for each hash, and a directory of the slots. A slot holds one *slice*
- * for each stream with that hash: its state and its newest events. Header, directory pages and
- * slots each have a CRC that is salted with the file's identity, and are verified before they are
- * used. Lookups read single slots, and merges and checks read them in order, through a
- * run_reader.
+/* Reads a run's file. Lookups read single slots, and merges and checks read them in order, through
+ * a run_reader.
  *
  * The directory has two levels. The first hash of each page stays in memory, and is searched by
  * bisection. A page is searched by interpolation. Each page is validated when it is read: its
@@ -72,8 +68,7 @@ bool run_file_path_of_name(const char *name, char path[static RUN_PATH_LEN])
     return (size_t)len < RUN_PATH_LEN && strcmp(path + len - 4, ".run") == 0;
 }
 
-/* Sums the *families* of the segments from..to - 1. A segment's family changes when it is rewritten
- * without regard to the runs, as by a repair, so another sum shows that a run is outdated. */
+/* Sums the families of the segments from..to - 1. Another sum shows that a run is outdated. */
 uint32_t run_edition_families(struct disk *disk, const struct run_id *id, uint64_t from,
                               uint64_t to)
 {

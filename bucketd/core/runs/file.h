@@ -1,7 +1,5 @@
-/* Reads one file of a sorted run, on any disk and in any thread. A run is a derived copy of
- * segments, sorted by stream hash. Its file has a *slot* for each hash, with a *slice* (a stream's
- * state and newest events) for each stream, and a directory of the slots in pages. Nothing is
- * used before its checksum is verified.
+/* Reads one file of a sorted run (format.h), on any disk and in any thread. Nothing is used before
+ * its checksum is verified.
  *
  * Errors: ERR_CORRUPT, and those of the disk. */
 #pragma once

@@ -1,8 +1,8 @@
 /* The file format of sorted runs. Numbers are little-endian.
  *
  * A run is a derived copy of consecutive sealed segments, in which each stream lies in one piece: a
- * slice (slice.h). It is sorted by the top 32 bits of the streams' hashes, and split into files
- * by ranges of them.
+ * slice (slice.h). It is sorted by the top 32 bits of the streams' hashes, and split into files by
+ * ranges of them. A *slot* holds the slices of one hash.
  *
  *   segments/runs/<first segment>-<end segment>-<first hash>.run
  *   +------------------+ 0
@@ -72,7 +72,7 @@ static inline uint64_t run_next_edition(uint64_t edition, uint32_t random)
 }
 
 /* A file from before an erasure has the same chain and families as one from after it. So a file
- * with copies has a *stamp*, a checksum of the deletions that the last compaction with erasures has
+ * with copies has a stamp, a checksum of the deletions that the last compaction with erasures has
  * carried out. segments/erased has the same, and a start drops a file with another stamp, such as
  * one from a copy of the directory. Version 0.6.0 drops a file whose stamp is below a segment's
  * number, so the highest bit is set. */

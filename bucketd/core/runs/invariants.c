@@ -1,12 +1,5 @@
-/* Asserts the invariants of a bucket's list of sorted runs, for the simulators. A run is a derived
- * copy of the segments from..to - 1, split into files by ranges of stream hashes. An *output* is
- * the part of a new run that an unfinished merge has written.
- *
- * 1. The complete runs cover consecutive segments, from segment 0 on.
- * 2. Outputs don't overlap, and begin and end where runs do. Only the newest may reach beyond the
- *    last run, by a few segments, or be without a file.
- * 3. An output's files cover the hashes from 0 up to some hash, and its inputs' files cover the
- *    rest. The files of every other run cover all hashes.
+/* Asserts the invariants that runs.h lists, for the simulators. Also, only the newest output may be
+ * without a file.
  *
  * The cost is a few comparisons for each run, because run_add_file has already asserted that a
  * run's files have no gaps. */

@@ -1,17 +1,9 @@
-/* Plans the background jobs on a bucket's sorted runs, does them, and applies their results. A run
- * is a derived copy of sealed segments, sorted by stream hash. A scheduler (merges/scheduler.h)
- * starts one job at a time:
- *
- *   erase   takes a batch of deleted events out of the runs, for a compaction
- *   sweep   removes the files that are no longer listed
- *   merge   writes a piece of a new run (an *output*), from runs and from new segments
- *   check   reads a piece of a run, to find corruption
+/* Plans the background jobs on a bucket's sorted runs, does them, and applies their results.
  *
  * The setting `content` says what runs have: copies of events, only their addresses, or nothing,
  * which turns them off. A job only reads the list of the runs. Its result changes that list
- * afterwards, in the bucket's thread. A run that is corrupt or outdated is first made *void*:
- * lookups stop using runs at once, and give_way drops it, with all later runs, when no job runs.
- * Merges then rebuild them. */
+ * afterwards, in the bucket's thread. Lookups stop using runs as soon as one is void, and give_way
+ * drops it, with all later runs, when no job runs. Merges then rebuild them. */
 #include "bucketd/core/runs/jobs.h"
 
 #include <inttypes.h>

@@ -1,5 +1,4 @@
-/* The background work on a bucket's sorted runs, which are derived copies of its sealed segments,
- * ordered by stream. A *slice* is one stream's record in a run. A scheduler starts these jobs
+/* The background work on a bucket's sorted runs. A scheduler starts these jobs
  * (merges/scheduler.h):
  *
  *   erase   rewrites the slices of a batch of deleted events
@@ -7,8 +6,8 @@
  *   check   reads a piece of a run
  *
  * No merge may run from the start of an erasure until the log has lost its events, too, because it
- * could copy them back. The scheduler sees to that during the erasure, and the caller afterwards.
- */
+ * could copy them back. The scheduler sees to that during the erasure, and the caller
+ * afterwards. */
 #pragma once
 
 #include "bucketd/core/merges/scheduler.h"

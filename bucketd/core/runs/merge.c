@@ -1,7 +1,5 @@
-/* Writes one file of a new sorted run, by a k-way merge of older runs and of sealed segments. It
- * works in pieces, each of which is a background job. Each input delivers *slices*, in ascending
- * order of their streams' hashes. A slice says that its input has the stream's versions in
- * [begin, next), and has *items* (copies or addresses) for the newest `count` of them.
+/* A k-way merge of older runs and of sealed segments, each of which delivers slices in ascending
+ * order of their streams' hashes.
  *
  * For the lowest hash of all inputs, the merge:
  *   1. takes that hash's slices from each input, the oldest input first;
@@ -47,9 +45,7 @@ static uint64_t bytes_read(const struct run_merge *merge)
     return bytes;
 }
 
-/* Begins the next file of the newest *output*, an unfinished run over the segments from..to - 1.
- * The file goes on at the hash where the last one has ended. The header's `stamp`, and its
- * `families` (begin), let a start notice that the segments have lost content since. */
+/* Begins the next file of the newest output, at the hash where the last one has ended. */
 struct run_merge *run_merge_new(const struct runs *runs, const struct run_settings *settings)
 {
     const struct segments *segments = runs->segments;

@@ -1,7 +1,6 @@
-/* Writes the next file of the newest *output*, which is the sorted run that an unfinished merge is
- * building. Its inputs are the runs that it replaces, and the sealed segments after them. Each
- * input delivers *slices* (one stream's record) in the order of their hashes. The work is done in
- * pieces, and its memory doesn't depend on the inputs' sizes. */
+/* Writes the next file of the newest output. Its inputs are the runs that it replaces, and the
+ * sealed segments after them. The work is done in pieces, and its memory doesn't depend on the
+ * inputs' sizes. */
 #pragma once
 
 #include "bucketd/core/runs/runs.h"

@@ -1,16 +1,4 @@
-/* Chooses the next merge of a bucket's sorted runs, which are derived copies of consecutive
- * segments, as in an LSM tree. It looks mainly at each run's *width*, the number of its segments.
- * Wide runs are leveled: they are merged until each is at least RUN_RATIO times as wide as the
- * next. Narrow ones are merged in tiers, several of similar width at once. A *small* merge covers
- * new segments, and a large one has only runs as inputs. An *output* is an unfinished merge. The
- * policy is asked before each file, and takes the first rule that applies:
- *
- * 1. A small merge that has begun is finished.
- * 2. If the runs are *bloated* with trimmed events, all are merged. A single one is rebuilt.
- * 3. New segments are covered, unless too many runs wait, or an unfinished merge would fall too far
- *    behind.
- * 4. Runs after all unfinished merges are merged until their widths have the intended ratio.
- * 5. The newest unfinished merge goes on.
+/* Applies the rules of policy.h. Under rule 2, a single run is rebuilt.
  *
  * Every merge ends with the newest run, or with the new segments. `widen` then moves its start back
  * over older runs for as long as count_due finds them too narrow for their place. No merge reaches

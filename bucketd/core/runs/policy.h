@@ -1,11 +1,11 @@
-/* Chooses which merge of a bucket's sorted runs writes the next file. A run is a derived copy of
- * consecutive segments, as in an LSM tree, and a *load* is the read of one stream. The policy is
- * pure, and looks only at how many segments each run covers (its width).
+/* Chooses which merge of a bucket's sorted runs writes the next file. The policy is pure, and looks
+ * only at how many segments each run covers (its width).
  *
- * Each run should be three times as wide as the next one (leveling), because a load pays for each
- * wide run with a read or two. Narrow runs are an exception. They hold few of a large store's
- * events, and their directories stay cached, so they cost loads little. They wait until four of a
- * similar width can be merged (tiering), which saves a quarter of the bytes that merges write.
+ * Each run should be three times as wide as the next one (leveling), because the load of a stream
+ * pays for each wide run with a read or two. Narrow runs are an exception. They hold few of a large
+ * store's events, and their directories stay cached, so they cost loads little. They wait until
+ * four of a similar width can be merged (tiering), which saves a quarter of the bytes that merges
+ * write.
  *
  * There are two kinds of merges. A small merge covers new segments, and takes in the newest runs
  * while the result stays narrow. A large merge has only runs as its inputs, so other merges can go

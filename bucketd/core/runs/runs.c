@@ -1,11 +1,4 @@
-/* Keeps the list of a bucket's sorted runs, and finds a stream in them. A run is a derived copy of
- * consecutive sealed segments, sorted by stream hash and split into files by ranges of hashes. A
- * file has a *slot* for each hash, with a *slice* for each stream: its state, and copies or
- * addresses (*items*) of its newest events.
- *
- * The complete runs cover the segments from 0 on without a gap. An *output* is an unfinished merge,
- * whose files replace its inputs' files for the hashes that it has reached. A corrupt or outdated
- * run is made *void*: lookups then use the segments, until it and all later runs are dropped.
+/* Keeps the list of a bucket's sorted runs, and finds a stream in them.
  *
  * A lookup walks from the newest covered segment to the oldest. At each step it takes the output
  * that ends there if that has the stream's hash already, or else the complete run. In that run:
@@ -96,10 +89,8 @@ void runs_begin_search(struct runs *runs, struct run_search *search, uint32_t pa
     search->covered = search->left = (uint32_t)end;
 }
 
-/* Finds the stream's newest slice that begins at or below `version`. ERR_AGAIN: a read must wait
- * for the disk. Unless only the newest slice is wanted (UINT64_MAX), the walk then goes on, so that
- * all reads share one round trip. ERR_CHANGED: a run is corrupt, and the caller uses the
- * segments. */
+/* Unless only the newest slice is wanted (UINT64_MAX), the walk goes on after a read that must wait
+ * for the disk, so that all reads share one round trip. */
 enum err runs_search(struct runs *runs, struct run_search *search, uint64_t version,
                      const struct run_hit **ret_hit)
 {

@@ -1,7 +1,4 @@
-/* Encodes and decodes a *slice*, which is one stream's record in a sorted run. The run's segments
- * have the stream's versions begin..next - 1, and those below `first` are trimmed. The newest
- * `count` versions have *items*: a copy of the event, or its address. The items are one lz4 block
- * if that pays. Slices lie back to back in a *slot*, and slice_write shows their layout.
+/* Encodes and decodes a stream's record in a sorted run.
  *
  * slice_read checks every field against the limits of format.h, and slice_unpack checks that the
  * items fill their length exactly. Other code may therefore walk an unpacked slice without bounds.

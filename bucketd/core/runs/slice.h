@@ -1,6 +1,5 @@
-/* A slice is one stream's record in a sorted run, which is a derived copy of segments. It has the
- * stream's state, and copies or addresses of its newest events (items). A slot holds the slices of
- * one hash. This module is pure, and only slice.c knows the bytes:
+/* One stream's record in a sorted run. It has the stream's state, and an item for each of its
+ * newest events: a copy, or an address. This module is pure, and only slice.c knows the bytes:
  *
  *   name's length u8 | name | partition * 2, + 1 with a key | first | begin | next - begin |
  *   count | length of the items | length as stored | partition key, unless nil | items

@@ -1,7 +1,5 @@
-/* Reads a sealed segment as an input of a merge into a sorted run, in a background job. It delivers
- * a *slice* for each stream: the stream's state, and an *item* for each of its newest untrimmed
- * events, which is a copy or an address. A slice has at most SLICE_ITEMS_MAX of them, and only
- * addresses unless `copies` is set. It works in batches of bounded memory. For each batch, it:
+/* Makes an item for each of a stream's newest untrimmed events, up to SLICE_ITEMS_MAX, and only
+ * addresses unless `copies` is set. The sorter works in batches of bounded memory. For each, it:
  *   1. lists the next streams of the segment's index, until their events would fill its memory;
  *   2. sorts those events by their offsets, and copies them in large sequential reads;
  *   3. hands out the streams in the index's order, which is that of their hashes.

@@ -1,10 +1,5 @@
-/* Turns a sealed segment into *slices*, as an input of a merge into a sorted run. A slice has one
- * stream's state, and copies or addresses (items) of its newest events. Slices come in the order of
- * their streams' hashes. The sorter blocks, and runs in jobs.
- *
- * The segment's index of streams, stream.sidx, has that order. The sorter takes as many streams
- * from it as its memory holds, and reads their events in the order of the file, in large pieces. It
- * keeps no file open. */
+/* Turns a sealed segment into slices, as an input of a merge into a sorted run. They come in the
+ * order of their streams' hashes. The sorter blocks, runs in jobs, and keeps no file open. */
 #pragma once
 
 #include <stdatomic.h>

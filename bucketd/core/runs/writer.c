@@ -1,10 +1,5 @@
-/* Writes one file of a sorted run, for a merge, which adds *slices* (one stream's state and newest
- * events, its *items*) in the order of their hashes. The slices of one hash form a *slot*, which
- * begins with a CRC. The file gets the slots as they come, then a directory of their hashes and
- * offsets, then the header at offset 0.
- *
- * It is written under a temporary name, and synced before it is renamed, so a file that has a run's
- * name is always complete. */
+/* Writes a run's file under a temporary name: the slots as they come, then the directory, then the
+ * header at offset 0. The file is synced before it is renamed. */
 #include "bucketd/core/runs/writer.h"
 
 #include "bucketd/core/log/decode.h"

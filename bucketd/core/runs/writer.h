@@ -1,6 +1,5 @@
-/* Writes one file of a sorted run, in a merge's jobs. The caller adds *slices* (one stream's state
- * and newest events) in the order of their hashes, and those of one hash form a *slot*. The file
- * gets its name only when all of it is synced.
+/* Writes one file of a sorted run, in a merge's jobs. The caller adds slices in the order of their
+ * hashes. The file gets its name only when all of it is synced.
  *
  * Errors are those of the disk. */
 #pragma once

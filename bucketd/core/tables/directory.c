@@ -1,5 +1,4 @@
-/* Decides which files of lookup tables a start uses, and removes all others (the *sweep*). A lookup
- * table maps the hashes of event ids, or of tags, to events in the sealed segments from..to - 1.
+/* Decides which files of lookup tables a start uses, and sweeps all others away.
  *
  * A crash may have left the inputs of a merge beside its output, or a file that was being written.
  * A start uses a file only if all of these hold:
@@ -8,8 +7,8 @@
  * 3. Its hash chain is the log's at the end of those segments, so it describes the same events.
  * 4. No wider table covers it.
  *
- * Tables are derived data, so rejecting a file is always safe. A start reads one checkpoint (the
- * log's state at a segment's beginning) for each table, whatever the number of segments. */
+ * Tables are derived data, so rejecting a file is always safe. A start reads one checkpoint for
+ * each table, whatever the number of segments. */
 #include "bucketd/core/tables/tables.h"
 
 struct listing {

@@ -1,8 +1,5 @@
-/* Reads and verifies the file of a lookup table, which maps the hashes of event ids, or of tags, to
- * events in a range of sealed segments. The file has a header, pages of entries, a directory, and
- * perhaps a Bloom filter. Entries are sorted by table_key (hash, then segment), and those with one
- * key form a *group*. The directory describes each segment, and has a *fence* for each page: its
- * first key. The fences stay in memory, so a lookup bisects them and reads one page.
+/* Reads and verifies the file of a lookup table. The fences stay in memory, so a lookup bisects
+ * them and reads one page.
  *
  * Every section is verified before it is used:
  * 1. Opening checks the header's CRC and the file's size, then the CRCs of the directory and the

@@ -1,9 +1,5 @@
-/* Reads the file of one lookup table, on any disk and in any thread. The table maps the hashes of
- * event ids, or of tags, to events in a range of sealed segments. Its entries lie in sorted pages,
- * and a page's *fence* is its first key. Entries with one key form a *group*. No byte is used
- * before its checksum is verified.
- *
- * The functions return ERR_CORRUPT, or an error of the disk. */
+/* Reads the file of one lookup table (format.h), on any disk and in any thread. No byte is used
+ * before its checksum is verified. The functions return ERR_CORRUPT, or an error of the disk. */
 #pragma once
 
 #include "bucketd/core/env.h"

@@ -1,12 +1,6 @@
-/* Plans the background jobs on a bucket's lookup tables, runs them, and applies their results. A
- * table maps the hashes of event ids, or of tags (*terms*), to events in a range of sealed
- * segments, and can be rebuilt. A job writes a piece of a merge, checks a piece of a table for
- * corruption, or removes unlisted files (the *sweep*). Merges form a stack, of which only the top
- * one runs, so that a narrow merge of new segments can interrupt a wide one.
- *
- * The scheduler runs one job at a time. For a merge or a check, a plan_ function chooses the work
- * on the bucket's thread, a _piece function does it on another thread, and an on_ function applies
- * the result back on the bucket's thread.
+/* Plans the background jobs on a bucket's lookup tables, runs them, and applies their results. For
+ * a merge or a check, a plan_ function chooses the work on the bucket's thread, a _piece function
+ * does it on another thread, and an on_ function applies the result back on the bucket's thread.
  *
  * Invariants:
  * 1. A job reads the list of tables and the top of the stack of merges. Both change only while no

@@ -1,6 +1,5 @@
-/* The background work on a bucket's lookup tables of one kind. A table maps the hashes of event
- * ids, or of tags (*terms*), to events in a range of sealed segments, whose number is its width. A
- * scheduler starts one job at a time (merges/scheduler.h):
+/* The background work on a bucket's lookup tables of one kind. A scheduler starts one job at a time
+ * (merges/scheduler.h):
  *
  *   merge   writes the next piece of a table; plan.h chooses the merge
  *   check   reads a piece of a table, to find corruption

@@ -1,12 +1,10 @@
-/* Turns the keys in a sealed segment's index files into the entries of a lookup table, which finds
- * events across many segments with one read. A key is an event id, or a *term*: the hash of a tag
- * or an event type. The index yields its keys in ascending order of their hashes, so the entries
- * need no sorting.
+/* Turns the keys in a sealed segment's index files into the entries of a lookup table. The index
+ * yields its keys in ascending order of their hashes, so the entries need no sorting.
  *
- * An entry has 48 bits of the hash, and an event's offset. The entries with the same top 32 bits
- * form a *group*. A group of more than TABLE_GROUP_MAX collapses into one entry without an offset,
- * which sends a lookup to the segment's own index. Either way every key of the segment has an
- * entry, which is what makes a table's "not here" final. */
+ * An entry has 48 bits of the hash, and an event's offset. A group of more than TABLE_GROUP_MAX
+ * collapses into one entry without an offset, which sends a lookup to the segment's own index.
+ * Either way every key of the segment has an entry, which is what makes a table's "not here"
+ * final. */
 #include "bucketd/core/tables/load.h"
 
 #include "bucketd/core/index/ids.h"
@@ -48,8 +46,8 @@ enum err table_load_segment(struct disk *disk, enum table_kind kind, const struc
     }
     if (err != ERR_OK)
         return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
-    /* Offsets count only in this *edition* (version) of the segment's file. If the header is
-     * unreadable, lookups can't read the edition either, and so use no offset. */
+    /* Offsets count only in this edition of the segment's file. If the header is unreadable,
+     * lookups can't read the edition either, and so use no offset. */
     const bool has_header = wal_header_peek(disk, salt, &header) == ERR_OK;
     *ret_segment = (struct table_segment){
         .edition = has_header ? (uint32_t)header.edition : UINT32_MAX,

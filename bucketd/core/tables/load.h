@@ -1,6 +1,5 @@
-/* Reads the entries that one sealed segment contributes to a lookup table, which maps the hashes of
- * keys to events. A key is an event id or a tag, by the table's kind. Only this module differs
- * between the kinds. */
+/* Reads the entries that one sealed segment contributes to a lookup table. A key is an event id or
+ * a tag, by the table's kind. Only this module differs between the kinds. */
 #pragma once
 
 #include "bucketd/core/env.h"

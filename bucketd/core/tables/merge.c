@@ -1,12 +1,8 @@
-/* Writes a lookup table, which maps the hashes of event ids or tags to events in a range of sealed
- * segments, by a k-way merge. The inputs are adjacent tables or segments, each sorted by hash. The
- * work is cut into pieces, which run as jobs:
+/* A k-way merge of adjacent tables or segments, each sorted by hash, in pieces:
  *
- * 1. The first piece opens the inputs, and sizes the fences (each page's first key) and the Bloom
- *    filter by their entries.
+ * 1. The first piece opens the inputs, and sizes the fences and the Bloom filter by their entries.
  * 2. Each piece fills pages from the input with the lowest hash, and of those the oldest. So the
- *    output is sorted by hash and then by segment. A *group*, the entries with one hash in one
- *    segment, is never split across pages.
+ *    output is sorted by hash and then by segment. A group is never split across pages.
  * 3. Each piece appends its pages to a temporary file, and syncs it.
  * 4. The last piece adds the directory, the filter and the header, and renames the file.
  *

@@ -1,11 +1,6 @@
-/* Writes one lookup table, which maps the hashes of event ids or tags to events, in pieces that run
- * as jobs. Its inputs are either adjacent tables, which it streams, or a few segments, whose
- * entries the first piece loads into memory.
- *
- * The inputs are sorted by hash and cover ascending segments. So the output's next *group* (the
- * entries with one hash in one segment) is the first one of the input with the lowest hash, and of
- * the oldest such input. The file gets its name only when it is complete and synced, and has as
- * many entries as its segments should give. */
+/* Writes one lookup table, in pieces that run as jobs. Its inputs are either adjacent tables, which
+ * it streams, or a few segments, whose entries the first piece loads into memory. The file gets its
+ * name only when it is complete and synced, and has as many entries as its segments should give. */
 #pragma once
 
 #include "bucketd/core/tables/file.h"

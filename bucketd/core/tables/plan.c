@@ -1,8 +1,5 @@
-/* Chooses the next merge of lookup tables, as a pure function of their ranges of segments, from..to
- * - 1. A lookup asks each table, so there should be few. A plan merges `count` tables from the
- * index `first` on, or builds a new one from segments if `count` is 0. A table's *width* is its
- * number of segments, and a *gap* is a run of sealed segments without a table. The first rule that
- * applies wins:
+/* Plans a merge of `count` tables from the index `first` on, or a new table from segments if
+ * `count` is 0. The first rule that applies wins:
  *
  * 1. A gap is wider than TABLE_GAP_MAX, and TABLE_TIER adjacent tables have similar widths: merge
  *    that tier. This keeps the number of tables logarithmic while a long backlog is worked off.

@@ -1,6 +1,4 @@
-/* The list of a bucket's lookup tables of one kind, and lookups in it (tables.h). A table maps the
- * hashes of ids or tags to events in a range of sealed segments. Its entries are sorted by hash and
- * then by segment. A lookup does this:
+/* The list of a bucket's lookup tables of one kind. A lookup in a table does this:
  *
  * 1. It asks the table's Bloom filter, and a small cache of hashes that the table lacks.
  * 2. It bisects the fences, the first keys of the pages, and reads that page.
@@ -8,13 +6,11 @@
  *
  * A lookup gives ERR_NOTFOUND only by verified data. If a page can't be read, the table is dropped,
  * and ERR_CHANGED sends the caller to the segments' own indexes. A dropped table stays in the list,
- * unused, until no job can be reading it. tables_check_invariants asserts that the tables ascend,
- * don't overlap, and keep their filters within their share of the index cache.
+ * unused, until no job can be reading it.
  *
  * An entry has 32 bits of the hash, 16 `more`, and an event's offset. A hash that is frequent in a
  * segment has one entry without an offset, so a hit may have none. Offsets count only in the hit's
- * *edition* (version) of the segment's file. No table is used while the log has a corrupt stretch
- * (`holed`). */
+ * edition of the segment's file. No table is used while the log has a corrupt stretch (`holed`). */
 #include "bucketd/core/tables/tables.h"
 
 #include <inttypes.h>
