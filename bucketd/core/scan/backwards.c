@@ -1,15 +1,9 @@
-/* The source of all events of a bucket, the last stored one first. It serves searches through all
- * events. A *source* is an iterator that tells a reader where the next event lies. This one's
- * number is the address of its current event, segment << 32 | offset, and only falls.
+/* Yields all events of a bucket, the last stored one first, for searches.
  *
- * The catalog divides the log into *parts*: segments, or the intact stretches of a corrupt one. The
- * source takes the parts from the last to the first. Within a part, it merges the partitions' lists
- * of offsets in descending order (merged.h). So it yields each indexed event once, and nothing of a
- * corrupt stretch.
- *
- * `cursor.i` is the current part. ERR_AGAIN means that a read must wait for the disk, and
- * ERR_CHANGED that an index was rebuilt, which may renumber the parts. The source doesn't test for
- * commits: its caller starts it at a committed event. */
+ * The source takes the parts from the last to the first, and `cursor.i` is the current one. Within
+ * a part, it merges the partitions' lists of offsets in descending order (merged.h). So it yields
+ * each indexed event once, and nothing of a corrupt stretch. It doesn't test for commits: its
+ * caller starts it at a committed event. */
 #include "bucketd/core/scan/backwards.h"
 
 #include "bucketd/core/scan/fetch.h"

@@ -1,6 +1,5 @@
-/* The *source* (an iterator over events' locations) of all events of the bucket, from a place in
- * the log back to its beginning. Unlike the other sources, it passes over corrupt stretches without
- * an error.
+/* The source of all events of the bucket, from a place in the log back to its beginning. Unlike the
+ * other sources, it passes over corrupt stretches without an error.
  *
  * Its numbers are addresses: the segment in the upper 32 bits, and the offset in the lower ones. An
  * address is void once its segment is rewritten, which scans->layout counts. */

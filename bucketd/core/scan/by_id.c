@@ -1,6 +1,4 @@
-/* Finds an event by its id in a bucket's whole log, as the check for duplicate appends needs. A
- * *lookup table* maps ids' hashes to offsets across many sealed segments, and a *summary* is a
- * filter over a group of segments. The search goes from the newest segment to the oldest:
+/* The search for an id goes from the newest segment to the oldest:
  *
  * 1. Segments that no lookup table covers are asked through their summaries and indexes.
  * 2. A table (tables/tables.h) names the segments that may have the id's hash, and rules out all
@@ -11,9 +9,8 @@
  * A wrong "not found" would store an event twice. So a table rules a segment out only by an intact
  * page or filter without the hash, and never by what an offset leads to.
  *
- * The catalog lists the log as *parts*. A part is a whole segment, unless corruption has split one.
- * Tables are used only while none is split, so their segment numbers are also indexes of parts.
- * `holed` says that one is. The parts below query.from are known not to have the id. */
+ * Tables are used only while corruption has split no segment (`holed`), so their segment numbers
+ * are also indexes of parts. The parts below query.from are known not to have the id. */
 #include "bucketd/core/scan/by_id.h"
 
 #include "bucketd/core/index/format.h"
@@ -101,7 +98,7 @@ static enum err try_offsets(struct id_search *search, const struct table_hit *hi
 {
     if (hit->count == 0)
         return ERR_NOTFOUND;
-    /* A segment's *edition* changes with each rewrite of its file. */
+    /* A rewrite of the segment's file changes its edition. */
     uint64_t edition = 0;
     enum err err = segments_edition(search->scans->segments, hit->segment, &edition);
     if (err == ERR_AGAIN) {

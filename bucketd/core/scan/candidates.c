@@ -1,26 +1,18 @@
-/* Finds the next place in the log where an event may match a query (a *candidate*), by the indexes
- * alone. One of the query's *items* must match, and an item demands all of its tags, and one of its
- * names (event types) if it has any. A *term* is the hash of a tag or an event type. A *part* is a
- * segment, or an intact stretch of a corrupt one. The search widens a *gap*, a range of the log in
- * which nothing matches, until it meets a candidate or has spent its budget. It has two levels, and
- * each is a leapfrog join:
+/* The search for a candidate widens a *gap*, a range of the log in which nothing matches, until it
+ * meets one or has spent its budget. It has two levels, and each is a leapfrog join:
  *
  * 1. Across segments. Where a lookup table covers them, an item's tags take turns to seek the next
- *    segment, until they agree on one. Elsewhere a summary, which is a filter over a group of
- *    segments, may rule those out.
+ *    segment, until they agree on one. Elsewhere a summary may rule those out.
  * 2. Within a segment, the lists of an item's terms take turns in the same way. If the table has
  *    the offsets of one of the item's tags, these are the candidates, and the segment's index isn't
  *    opened.
  *
  * A wrong "no candidate" would let a condition hold. So a table rules a segment out only by an
- * intact page or filter, and its offsets count only in the edition (version) of the segment's file
- * that they were taken from. A table that can't be read is dropped, and the search goes on without
- * it.
+ * intact page or filter, and its offsets count only in the edition of the segment's file that they
+ * were taken from. A table that can't be read is dropped, and the search goes on without it.
  *
- * ERR_AGAIN means that a page must come from the disk, and the search then goes on where it was.
- * segments->moves rises when parts are replaced, which voids all places. In a log with a corrupt
- * stretch (`holed`), a search stays in its part, so that the reader notices missing events between
- * parts. The *bound* is a place at which the caller ends the search. */
+ * After ERR_AGAIN, the search goes on where it was. In a log with a corrupt stretch (`holed`), it
+ * stays in its part, so that the reader notices missing events between parts. */
 #include "bucketd/core/scan/candidates.h"
 
 #include "bucketd/core/scan/fetch.h"

@@ -1,5 +1,5 @@
 /* Finds the places in the log where an event may match a query, by the indexes alone. A query is a
- * list of *items*, of which one must match. An item demands all of its tags, and one of its names
+ * list of items, of which one must match. An item demands all of its tags, and one of its names
  * (event types) if it has any.
  *
  * An item with tags is an intersection of lists of offsets (index/terms.h): one for each tag, and

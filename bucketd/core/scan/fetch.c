@@ -1,7 +1,4 @@
-/* Decodes the event at an address (segment and offset) for a reader, and plans which other bytes
- * are read with it. The pager reads files without blocking: ERR_AGAIN means that it must wait for
- * the disk, and the caller then repeats the call. A *source* knows where the reader's next events
- * lie.
+/* Decodes the event at an address for a reader, and plans which other bytes are read with it.
  *
  * 1. If the pager's cursor has the record and has verified it before, it is decoded at once.
  * 2. Otherwise the record's beginning is read for its length, then all of it, and its checksum is

@@ -1,13 +1,5 @@
-/* Asserts the invariants of a bucket's readers between two steps of their work. The simulators call
- * this after each event-loop iteration, for every read that waits for the disk or *rests* in favour
- * of appends. Production builds don't call it.
- *
- * - No read is in progress, and the cached locations of positions are in order (seek.c).
- * - A resting reader has ended its reply (`count` is 0), and waits for no read.
- * - A reader's *source*, its iterator over events, has moved only in its own direction, and its
- *   cursor's indexes are within their arrays.
- * - A reader that has spent its budget may deliver nothing more.
- * - A query's *gap*, the range that it has ruled out, doesn't end before it begins. */
+/* Asserts the invariants that scan.h and reader.h list. The simulators call this after each turn,
+ * for every read that waits for the disk or rests. Production builds don't call it. */
 #include "bucketd/core/scan/reader.h"
 
 #include "bucketd/core/scan/seek.h"

@@ -1,19 +1,13 @@
-/* Translates the numbers of a partition's or a stream's events (sequences or versions) into
- * offsets, for the two *sources* (iterators) that readers use for them. A `listing` has the lookups
- * in which the two differ. The log consists of *parts*: segments, or the intact stretches of a
- * corrupt one. A part's index lists the offsets of the numbers part_first..part_first + part_count
- * - 1, in ascending order.
+/* Translates the numbers of a partition's or a stream's events into offsets. A `listing` has the
+ * lookups in which the two differ. A part's index lists the offsets of part_count numbers from
+ * part_first on, in ascending order.
  *
  * A seek finds the part with the current number, and copies the next few offsets into the source's
  * cursor, never beyond the part or the range. If the part's index files are corrupt, the index is
  * rebuilt from the segment, and the seek starts over. ERR_CORRUPT thus means corrupt data.
  *
  * The same lists tell which events are worth reading together, and turn an offset from the index of
- * event types (names) back into a number, so that a filter can skip.
- *
- * A source stands at the number `at`, and its range ends with `end`, inclusive. A partition's
- * *watermark* is the end of its committed events. ERR_AGAIN means that a page must come from the
- * disk. */
+ * event types (names) back into a number, so that a filter can skip. */
 #include "bucketd/core/scan/listed.h"
 
 /* Events are neighbours if they lie within a page of each other on average, or within this many

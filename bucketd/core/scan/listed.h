@@ -1,8 +1,6 @@
-/* The code that the *sources* (iterators over events' locations) of a partition and of a stream
- * share. For both, the index of each *part* (a segment, or an intact stretch of a corrupt one) has
- * a list of offsets, whose events have consecutive numbers: sequences or versions. A source's
- * *cursor* caches the next few offsets. ERR_AGAIN means that the disk must be waited for, and
- * ERR_CORRUPT that the event may lie in a corrupt stretch. */
+/* The code that the sources of a partition and of a stream share. For both, the index of each part
+ * has a list of offsets, whose events have consecutive numbers: sequences or versions. The errors
+ * are those of source.h. */
 #pragma once
 
 #include "bucketd/core/scan/fetch.h"

@@ -1,6 +1,5 @@
-/* The search behind an append's condition: does the partition have an event above the position
- * `after` that passes a filter? Other appends wait for it, so it has a budget, and never pauses in
- * their favour. A *candidate* is an event that the indexes don't rule out.
+/* Searches for an event above the position `after` that passes a filter. Other appends wait for the
+ * search, so it has a budget, and never pauses in their favour.
  *
  * 1. If the request names an event as a hint, and that event matches, the search is done.
  * 2. find_floor probes the partition backwards from its end, for an event at or below `after`. That
@@ -10,12 +9,11 @@
  *    `after`.
  *
  * ERR_NOTFOUND lets the append pass, so it is returned only if the whole range was ruled out. A
- * spent budget gives ERR_FAR, and netd, the process that serves the client, then reads the range
- * itself. A corrupt event, or a corrupt end of the log, gives an error.
+ * spent budget gives ERR_FAR, and netd then reads the range itself. A corrupt event, or a corrupt
+ * end of the log, gives an error.
  *
- * A position is a place in the global order, and rises with the sequence. Events of old formats
- * have computed ones, from POSITION_OLD_FIRST to POSITION_OLD_END. The budget limits both the CPU
- * work (`cost`) and the reads of files. One read of each lookup table of tags is free. */
+ * The budget limits both the CPU work (`cost`) and the reads of files. One read of each lookup
+ * table of tags is free. */
 #include "bucketd/core/scan/match.h"
 
 #include "bucketd/core/scan/partition.h"

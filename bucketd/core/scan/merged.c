@@ -1,13 +1,11 @@
-/* A k-way merge that restores the log's order within one part, which is a segment or an intact
- * stretch of a corrupt one (merged.h). The index has no list of all events, only an ascending list
- * of offsets for each partition (postings.h).
+/* A k-way merge that restores the log's order within one part. The index has no list of all events,
+ * only an ascending list of offsets for each partition (postings.h).
  *
  * A heap holds the next offset of each list that isn't used up. Its top is therefore the next event
  * in the log, or with `reverse` the previous one. Each event is taken exactly once, and no event is
  * read for that.
  *
- * A *slot* numbers a partition within the bucket. ERR_AGAIN means that an index page must come from
- * the disk, and ERR_CHANGED that a corrupt index was rebuilt, so the caller starts over. */
+ * ERR_CHANGED means that a corrupt index was rebuilt, so the caller starts over. */
 #include "bucketd/core/scan/merged.h"
 
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* Yields the events of one part of the log in the order in which they are stored, by merging its
- * partitions' lists of offsets. A part is a segment, or an intact stretch of a corrupt one.
+ * partitions' lists of offsets.
  *
  * All readers of a bucket share one merge. That is safe because their steps don't nest, and each
  * step begins the merge again. */

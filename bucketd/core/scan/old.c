@@ -1,22 +1,17 @@
-/* Yields a bucket's *old* events in the global order, for ordered.c, by merging its partitions. Old
- * events were stored without a position in that order, and lie before all others in the log. Their
- * computed positions sort by sequence, and then by partition, which isn't the order of the log.
+/* Merges the partitions' old events, which lie before all others in the log, but not in the order
+ * of their positions.
  *
  * 1. find_ends locates the first event with a stored position. Each partition's sequences before
  *    that place are old.
  * 2. A heap holds each partition's next old position within the range.
- * 3. The partition at the heap's top is read through an ordinary source (iterator) of a
- *    partition.
+ * 3. The partition at the heap's top is read through an ordinary source of a partition.
  *
- * The set of old events is final: a bucket is read in order only after a position or a *bound* (an
- * entry that reserves positions) is committed, and from then on every new event stores a position.
- * old_check compares each fetched event with the expected position, so corruption gives an error,
- * never a wrong order.
+ * The set of old events is final: a bucket is read in order only after a position or a bound on
+ * positions is committed, and from then on every new event stores a position. old_check compares
+ * each fetched event with the expected position, so corruption gives an error, never a wrong order.
  *
- * `source` is the reader's iterator, whose `at` is a position, and old->source the partition's,
- * whose `at` is a sequence. All stored positions are at least POSITION_FLOOR. A *part* is a segment
- * or an intact stretch of one, and segments->moves rises when parts are replaced. A *slot* numbers
- * a partition within the bucket. */
+ * `source` is the reader's, whose `at` is a position, and old->source the partition's, whose `at`
+ * is a sequence. */
 #include "bucketd/core/scan/old.h"
 
 #include <stdlib.h>

@@ -1,6 +1,5 @@
-/* Yields a bucket's *old* events in the global order, for ordered.c. An old event was stored
- * without a position. It has a computed one (position_of_old), which sorts by sequence and then by
- * partition, so the partitions take turns. */
+/* Yields a bucket's old events in the global order, for ordered.c. Their computed positions
+ * (position_of_old) sort by sequence and then by partition, so the partitions take turns. */
 #pragma once
 
 #include "bucketd/core/scan/fetch.h"

@@ -1,11 +1,8 @@
-/* The *source* (an iterator that tells a reader where the next event lies) of a bucket's events in
- * the global order, which is that of their positions. *Old* events were stored without a position.
- * They have computed ones below POSITION_FLOOR, and old.c serves them. For the others, the log is
- * sorted by position:
+/* Yields a bucket's events in the global order. old.c serves the positions below POSITION_FLOOR.
+ * For the others, the log is sorted by position:
  *
  * 1. seek_position finds the events on both sides of the range's beginning.
- * 2. From there, merged.c yields the offsets of one *part* after the other, in the log's order. A
- *    part is a segment, or an intact stretch of a corrupt one.
+ * 2. From there, merged.c yields the offsets of one part after the other, in the log's order.
  * 3. Each fetched event gives the source its number, `at`. After a skip, one event is read for
  *    that.
  *
@@ -17,13 +14,8 @@
  * 3. The range ends at the watermark, the last committed position, so only committed events are
  *    returned.
  *
- * A step leaves its first and last event as *landmarks*, known locations of positions, with which
- * the next chunk finds its start without a search.
- *
- * A *step* is a reader's work between two waits for the disk (ERR_AGAIN), and a *chunk* the events
- * of one reply. The source's `bracket` has the landmarks `below` and `above` the position, where a
- * position of 0 means none. segments->moves rises when parts are replaced, which voids landmarks.
- * `wrapped` ends the source, and `passed` estimates the events that it has covered, for pacing. */
+ * A step leaves its first and last event as landmarks, with which the next chunk finds its start
+ * without a search. */
 #include "bucketd/core/scan/ordered.h"
 
 #include <stdlib.h>

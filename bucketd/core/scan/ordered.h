@@ -1,6 +1,6 @@
-/* The *source* (an iterator over events' locations) of all committed events of the bucket, in the
- * global order, which is that of their positions. Old events, which store no position, come first
- * (old.h). The others lie in the log in that order (merged.h).
+/* The source of all committed events of the bucket, in the global order, which is that of their
+ * positions. Old events, which store no position, come first (old.h). The others lie in the log in
+ * that order (merged.h).
  *
  * Only an event's own record has its position, so the search for one (seek.h) reads events. */
 #pragma once

@@ -1,18 +1,16 @@
-/* Gives appends priority over readers that examine much and find nothing, but never so far that a
- * reader falls behind the log. A *chunk* is the events of one reply, and has a budget of work
- * (`cost_max`). `gentle` says that the requesting node has appends, which also makes the bucket
- * count as busy.
+/* Paces filtered readers, but never so far that one falls behind the log. `gentle` says that the
+ * requesting node has appends, which also makes the bucket count as busy.
  *
  * 1. A bucket is *busy* for BUSY_NS after a filtered chunk has noticed new events.
  * 2. While it is busy, a chunk that has found nothing ends at a quarter of its usual budget.
- * 3. That reader then *rests* before it replies, in proportion to the events that it has passed.
- *    Its client waits for the reply before it asks again, so nobody else is held up.
+ * 3. That reader then rests before it replies, in proportion to the events that it has passed. Its
+ *    client waits for the reply before it asks again, so nobody else is held up.
  * 4. The rest ends early once the bucket has stored 1/16 as many events as the chunk has passed.
  *    Budgets also grow with the rate of appends, because each chunk queues behind a frame of them.
  *
  * By step 4, a reader gains on the end of the log at any rate of appends. A background reader (a
  * search) isn't chasing that end, so it gets only steps 1 to 3, and rests even if it has found
- * events. Pacing changes when a chunk ends, never which events it has. */
+ * events. */
 #include "bucketd/core/scan/pace.h"
 
 #define BUSY_NS (100 * NS_PER_MS)

@@ -1,7 +1,7 @@
 /* Gives appends priority over filtered readers that examine much and find nothing. While appends
- * arrive, such a reader ends its *chunk* (the events of one reply) early, and *rests* before it
- * replies. Budgets grow with the rate of appends, so that a reader still catches up with the log.
- * Pacing changes when a chunk ends, never which events it has. */
+ * arrive, such a reader ends its chunk early, and *rests* before it replies. Budgets grow with the
+ * rate of appends, so that a reader still catches up with the log. Pacing changes when a chunk
+ * ends, never which events it has. */
 #pragma once
 
 #include "bucketd/core/scan/reader.h"

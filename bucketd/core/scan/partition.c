@@ -1,19 +1,15 @@
-/* The *source* (an iterator that tells a reader where the next event lies) of a partition's events,
- * in the order of their sequences. The log consists of *parts*: segments, or the intact stretches
- * of a corrupt one. Each part's index lists the offsets of a run of consecutive sequences.
+/* Finds a partition's events. Each part's index lists the offsets of consecutive sequences.
  *
  * To find a sequence, the segments' checkpoints, which have each partition's first sequence, give
  * an upper bound for its part. The parts below that are asked from the newest to the oldest, until
  * one begins at or before the sequence. listed.c then takes the offsets from that part's list.
  *
- * Sequences have no gaps, so each one below the *watermark*, the end of the visible events, was
- * stored. If no part has it, or its offset leads to another event, the result is ERR_CORRUPT, never
- * ERR_NOTFOUND.
+ * Sequences have no gaps, so each one below the watermark was stored. If no part has it, or its
+ * offset leads to another event, the result is ERR_CORRUPT, never ERR_NOTFOUND.
  *
- * `end_unknown` says that corruption may hide the partition's newest events, so a read beyond the
- * watermark fails too. A filter skips by the `skip_` functions: to the next stretch with one of its
- * event types (names), or to a place or an event that the indexes propose. A NULL place skips all
- * the rest. */
+ * With `end_unknown`, a read beyond the watermark fails too. A filter skips by the `skip_`
+ * functions: to the next stretch with one of its event types, or to a place or an event that the
+ * indexes propose. A NULL place skips all the rest. */
 #include "bucketd/core/scan/partition.h"
 
 #include "bucketd/core/scan/listed.h"

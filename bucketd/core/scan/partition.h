@@ -1,6 +1,6 @@
-/* The *source* of a partition's events: an iterator that tells a reader where each event lies, in
- * the order of their sequences. It goes from `at` to `end`, both inclusive, and sees the sequences
- * below `watermark`. Such a sequence that can't be found gives ERR_CORRUPT, never ERR_NOTFOUND. */
+/* The source of a partition's events, in the order of their sequences. It goes from `at` to `end`,
+ * both inclusive, and sees the sequences below `watermark`. Such a sequence that can't be found
+ * gives ERR_CORRUPT, never ERR_NOTFOUND. */
 #pragma once
 
 #include "bucketd/core/scan/source.h"

@@ -1,6 +1,4 @@
-/* Scans a range of a partition that is given in *positions* (places in the global order), with a
- * source (iterator) that counts the partition's sequences. Both ascend together, but only an
- * event's own record has its position.
+/* Scans a range of positions with a source that counts a partition's sequences.
  *
  * 1. positions_begin converts the range's first position into a sequence. For an old event, which
  *    stores no position, that is arithmetic. Otherwise seek_position finds the place in the log,
@@ -9,13 +7,7 @@
  * 3. positions_end converts the sequence at which the scan has stopped back into a position.
  *
  * Near corruption, step 1 errs towards starting too early. The scan then drops the events before
- * the range, or runs into the corrupt one and fails. It never skips an event of the range.
- *
- * Stored positions begin at POSITION_FLOOR. Old events have computed ones below that, which sort by
- * sequence and then by partition. The *watermark* is the end of the partition's committed events. A
- * *landmark* is an event whose position and location are known, and the *bracket* has the nearest
- * one on each side, with position 0 for none. `holed` says that the log has a corrupt stretch, and
- * `end_unknown` that it may hide the newest events. */
+ * the range, or runs into the corrupt one and fails. It never skips an event of the range. */
 #include "bucketd/core/scan/positions.h"
 
 #include "bucketd/core/scan/partition.h"

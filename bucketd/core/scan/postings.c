@@ -1,8 +1,6 @@
-/* Translates between places in the log and sequences of partitions, for readers that walk or search
- * the log in its own order. A *slot* numbers a partition within the bucket. A part, which is a
- * segment or an intact stretch of a corrupt one, has for each partition an ascending list of
- * offsets in its index, the *postings*. The list's events have consecutive sequences from first_seq
- * on. So a binary search for an offset gives a sequence.
+/* Translates between places in the log and sequences of partitions. A list of postings ascends, and
+ * its events have consecutive sequences from first_seq on. So a binary search for an offset gives a
+ * sequence.
  *
  * Sequences have no gaps in an intact log. That is how postings_check_seam proves that a corrupt
  * stretch between two parts hides no event: each partition's first sequence after it has its

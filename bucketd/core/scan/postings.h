@@ -1,6 +1,6 @@
 /* A segment's index has a list of event offsets for each partition: its *postings*. Code that walks
  * or searches the log in its own order needs the lists of all partitions, and uses them through
- * this module. A *part* is a segment, or an intact stretch of a corrupt one.
+ * this module.
  *
  * The errors are those of source.h, but the first functions don't rebuild a corrupt index. */
 #pragma once

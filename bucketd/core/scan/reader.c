@@ -1,9 +1,4 @@
-/* The loop behind every read of a bucket's events: scans, queries, subscriptions, consumer groups
- * and conditions. A *source* is an iterator over the locations of events, in some order. A reader
- * delivers one *chunk* of them, up to `count` events within a budget of work. It works in *steps*,
- * between which it waits for the disk. A *query* is a filter with tags or a partition key, and its
- * *candidates* are the events that the indexes don't rule out. For each event, reader_next does
- * this:
+/* The loop behind every read of a bucket's events. For each event, reader_next does this:
  *
  * 1. `advance` moves the source to the next event that must be read. With a filter, it skips what
  *    the indexes rule out: by the index of event types (names), or by the candidates of a query.
@@ -18,11 +13,7 @@
  *
  * Each examined event and each skip adds to the chunk's cost, and so do a query's reads of files.
  * Without a filter, only hidden events do. At cost_max, `count` becomes 0, and the chunk ends with
- * ERR_FULL at the next event.
- *
- * A source's `watermark` ends the committed events, and `end_unknown` says that corruption may hide
- * the newest ones. A source that `spans_bucket` covers all partitions, and yields only committed
- * events. Any other counts one partition's sequences or one stream's versions. */
+ * ERR_FULL at the next event. */
 #include "bucketd/core/scan/reader.h"
 
 #include "bucketd/core/log/event.h"

@@ -13,16 +13,11 @@
  *   pace.c        makes readers that find nothing rest while appends arrive
  *   invariants.c  asserts the invariants of this header and of reader.h
  *
- * The folder's words:
- * - A *part* is an entry of the catalog's list (index/catalog.h): a segment, or one intact stretch
- *   of a corrupt segment. Compaction and repair replace parts, and then raise segments->moves. That
- *   voids all part numbers and offsets that were learnt before.
- * - A *chunk* is the events of one reply. It is read in one or more *steps*, between which the
- *   reader waits for the disk.
- * - A *landmark* is an event whose position and location are both known (seek.c).
- * - An *old* event was stored without a position, and has a computed one (old.c).
+ * Compaction and repair replace parts (index/catalog.h), and then raise segments->moves. That voids
+ * all part numbers and offsets that were learnt before.
  *
- * This header has the state that all readers of a bucket share. Its invariants hold between steps:
+ * This header has the state that all readers of a bucket share. Its invariants hold between the
+ * steps of readers:
  * 1. No step is in progress. Steps don't nest, so `merged` and `ordered` can serve all readers.
  * 2. The landmarks are of committed events, and ascend both by position and by location.
  * 3. Each reader in pace.resting has ended its chunk, and waits for no read. */

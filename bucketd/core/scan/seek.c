@@ -1,10 +1,5 @@
-/* Finds where a position of the global order lies in the log, by binary search, so that a scan can
- * begin there. The log is sorted by position, but only an event's own record has its position, so
- * each comparison reads an event.
- *
- * A *landmark* is an event whose position and location are known. The *bracket* is the closest
- * landmark below the wanted position, and the closest at or above it. A *part* is a segment, or an
- * intact stretch of a corrupt one. A search does this:
+/* Finds a position by binary search. Only an event's own record has its position, so each
+ * comparison reads an event. A search does this:
  *
  * 1. It takes the closest landmarks from the caller's bracket and the bucket's cache. A client that
  *    pages through the log starts where its last chunk has ended, so this is often enough.
@@ -20,12 +15,7 @@
  *    A checkpoint is only a guess, so a corrupt one costs time, but can't give a wrong result.
  * 2. The bracket only narrows, and the caller keeps it. A search thus continues after ERR_AGAIN.
  * 3. A corrupt event is passed over, and never becomes a side. If the position may lie at one, it
- *    stays inside the bracket, and the scan that follows runs into it.
- *
- * A side whose position is 0 is missing. *Old* events, which were stored without a position, lie
- * before all others. A segment's *checkpoint* is the log's state at its beginning. ERR_AGAIN means
- * that a read must wait for the disk, and ERR_CHANGED that an index was rebuilt. segments->moves
- * rises when parts are replaced. */
+ *    stays inside the bracket, and the scan that follows runs into it. */
 #include "bucketd/core/scan/seek.h"
 
 #include "bucketd/core/scan/postings.h"

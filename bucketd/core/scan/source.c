@@ -1,12 +1,6 @@
-/* The moves that all kinds of *sources* share. A source is an iterator that tells a reader where
- * events lie. It walks over event numbers (such as sequences or versions) from `at` to `end`,
- * forwards or backwards, and its cursor caches the offsets of the next few. `wrapped` says that it
- * has passed the first or last possible number, and `watermark` ends the visible events. A move
- * never goes against the source's direction. It leaves the cursor empty, or with the one offset
- * that the caller knows, so that no stale offset is read.
- *
- * A segment's index of event types (*names*) tells which *stretches* of the file have each type, so
- * that a filter can skip the others. */
+/* The moves that all kinds of sources share. A move never goes against the source's direction. It
+ * leaves the cursor empty, or with the one offset that the caller knows, so that no stale offset is
+ * read. */
 #include "bucketd/core/scan/source.h"
 
 #include "common/assert.h"

@@ -6,7 +6,7 @@
  * The *current event* is the one with the number `at`. `seek` looks it up in the indexes, and puts
  * its offset and those of the next few events into the cursor. `read` fetches it, and source_next
  * moves on. The cursor is only a cache: after source_restart, `at` alone says where the source
- * stands. A *part* is a segment, or an intact stretch of a corrupt one.
+ * stands.
  *
  * Any function may return the pager's ERR_AGAIN, or ERR_CORRUPT if the event may lie in a corrupt
  * stretch of the log. Corruption never gives ERR_NOTFOUND, except in backwards.h. A corrupt index

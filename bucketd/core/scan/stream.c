@@ -1,8 +1,5 @@
-/* The *source* (an iterator that tells a reader where the next event lies) of a stream's events, in
- * the order of their versions. Two structures know where they lie:
- * - Each segment's index lists the stream's offsets in it. Such a list is the cursor's *part*.
- * - Sorted runs cover the older segments. A run has one *slice* for each stream: its range of
- *   versions, and for the newest ones an *item*, which is a copy of the event or its address.
+/* Finds a stream's events. Each part's index lists the stream's offsets in it, and the sorted runs,
+ * which cover the older segments, have slices of the stream.
  *
  * To find a version:
  * 1. Find the stream's newest part, or else its newest slice. Only that tells the stream's
@@ -15,9 +12,8 @@
  * avoids_runs, and starts over with the indexes alone. Versions have no gaps, so a version that is
  * missing between the stream's ends gives ERR_CORRUPT, never ERR_NOTFOUND.
  *
- * The source stands at the version `at`. The runs cover the first search->covered segments, and in
- * them the versions below `covered_versions`. `holed` says that the log has a corrupt stretch.
- * ERR_AGAIN means that a read must wait for the disk. */
+ * The runs cover the first search->covered segments, and in them the versions below
+ * `covered_versions`. */
 #include "bucketd/core/scan/stream.h"
 
 #include "bucketd/core/scan/listed.h"
@@ -245,8 +241,8 @@ static enum err find_covered(struct scans *scans, struct run_search *search, str
     return find_in(scans, source, &range);
 }
 
-/* Returns true for two copies, or for two addresses in one *edition* (version of the file) of a
- * segment. Only an address has 0 in `zero`. */
+/* Returns true for two copies, or for two addresses in one edition of a segment. Only an address
+ * has 0 in `zero`. */
 static bool are_alike(const struct run_address *a, const struct run_address *b)
 {
     return a->zero != 0 ? b->zero != 0

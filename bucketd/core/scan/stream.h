@@ -1,6 +1,5 @@
-/* The *source* of a stream's events: an iterator that tells a reader where each event lies, in the
- * order of their versions. It skips trimmed versions. A version that is missing between the
- * stream's ends gives ERR_CORRUPT, never ERR_NOTFOUND. */
+/* The source of a stream's events, in the order of their versions. It skips trimmed versions. A
+ * version that is missing between the stream's ends gives ERR_CORRUPT, never ERR_NOTFOUND. */
 #pragma once
 
 #include "bucketd/core/scan/source.h"

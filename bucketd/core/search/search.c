@@ -1,7 +1,5 @@
-/* Runs searches through all events of a bucket (find_req), as for `sierradb find`. Each reads
- * backwards through the log, and its `filter` keeps or counts the matches. A search's *place* is a
- * number, segment << 32 | offset. A *name* is an event type, and `holed` means that the log has a
- * corrupt stretch.
+/* Runs the searches behind `sierradb find`. Each reads backwards through the log
+ * (scan/backwards.h), and its `filter` keeps or counts the matches.
  *
  * Appends come first: all searches share one background reader, and take turns chunk by chunk. A
  * chunk stays within a segment, whose index of names may spare reading it. A search answers when
@@ -10,11 +8,7 @@
  * An answer's cursor names an event, not an offset: `partition`, and in `need` its sequence plus 1.
  * Replicas have the same events in the same order, though at other offsets, so the next request can
  * go to any replica. Within a request, the search stands at an offset, and fails if a compaction
- * moves the events.
- *
- * A chunk is a bounded amount of reading. The filter's `wanted` selects by stream, type and tag,
- * and `readable` limits a user to some streams. `layout` counts the segments that were rewritten.
- * ERR_AGAIN means that the reader waits for the disk, or rests in favour of appends. */
+ * moves the events. */
 #include "bucketd/core/search/search.h"
 
 #include <stdlib.h>

@@ -3,9 +3,7 @@
  *
  * A match is kept (FIND_EVENTS), kept if it is the first of its stream (FIND_STREAMS), or counted
  * under its name (FIND_NAMES). The last two use tallies in a hash table of fixed size. The answer
- * counts as full long before that table is.
- *
- * The caller has already applied the filter `wanted`. An event's name is its event type. */
+ * counts as full long before that table is. */
 #include "bucketd/core/search/search_filter.h"
 
 #include <stdlib.h>

@@ -1,7 +1,6 @@
-/* The conditions of a search through all events, and the events, streams or event types (*names*)
- * that have matched them. The caller's reader applies `wanted`. This module then tests the time,
- * the user's permissions (`readable`) and the text, and collects the matches up to the limits of
- * one reply. */
+/* The conditions of a search through all events, and the events, streams or event types that have
+ * matched them. The caller's reader applies `wanted`. This module then tests the time, the user's
+ * permissions (`readable`) and the text, and collects the matches up to the limits of one reply. */
 #pragma once
 
 #include "bucketd/core/index/index.h"
