@@ -1,12 +1,9 @@
-/* Passes each change of the log on to all state that is derived from it: the open segment's index,
- * the consumer groups and timers (`ledger`), the deletions, the locks of prepared transactions
- * (`holds`), and the count of stored events. Recovery, followers and the leader all call this file,
- * so replicas with the same log have the same state.
+/* Passes each change of the log on to all state that is derived from it.
  *
- * Each module sees an entry when it is appended, and later either its commit or its truncation
- * (`cut`). A `roll` is the change to a new segment, at which snapshots are taken. During recovery,
- * commits are learned from the entries themselves. derived_on_tx is the leader's shortcut for a
- * plain transaction, which it needn't decode. */
+ * Each module sees an entry when it is appended, and later either its commit or its truncation. A
+ * `roll` is the change to a new segment, at which snapshots are taken. During recovery, commits are
+ * learned from the entries themselves. derived_on_tx is the leader's shortcut for a plain
+ * transaction, which it needn't decode. */
 #include "bucketd/core/derived/derived.h"
 
 #include "bucketd/core/holds/snapshot.h"

@@ -1,6 +1,4 @@
-/* Computes a stream's *acknowledgement floor* on the leader: the lowest version that a consumer
- * group hasn't reached, or has pending (unacknowledged). Trims and erasures with the option ACKED
- * stop there. A schedule, which is an event that waits to fire at a time, counts as needed too.
+/* Computes a stream's acknowledgement floor.
  *
  * A group on the stream itself numbers events by version, so its floor is known at once. An ordered
  * group, which is one on a virtual key such as $all, numbers them by their sequence in the

@@ -1,12 +1,10 @@
 /* Converts a position or a sequence into a stream's version or a partition's sequence, by a binary
- * search that reads events (query.h). A *position* is an event's place in the global order of all
- * buckets, a *sequence* its number in the partition, and a *version* its number in the stream. The
- * range counts versions if it names a stream, and otherwise sequences. The search works because
- * both positions and sequences ascend within a partition, and so within each of its streams.
+ * search that reads events (query.h). The range counts versions if it names a stream, and otherwise
+ * sequences. The search works because both positions and sequences ascend within a partition, and
+ * so within each of its streams.
  *
  * The invariant is that the events below range->low are below the target, and those from
- * range->high on are not. The range records each step, so a search continues after ERR_AGAIN, which
- * means that a read must wait for the disk. */
+ * range->high on are not. The range records each step, so a search continues after ERR_AGAIN. */
 #include "bucketd/core/events/events.h"
 
 static enum err bisect(struct events *events, struct bisection *range, bool by_position,

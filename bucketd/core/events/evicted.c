@@ -1,12 +1,8 @@
-/* Finds the retention setting of a stream: its maximum length and age. The table of timers, in
- * memory, has most settings. That of an empty stream may have been evicted: the leader has logged
- * it as an event, and every replica has dropped it from memory.
+/* Finds a stream's retention setting in the table of timers, or else among the log's evictions.
  *
- * An eviction's event id is computed from the partition, the stream, its next version, and a
- * counter, the generation. A setting that changes while its stream stays empty is evicted again
- * with the next generation. So a lookup tries the generations from 0 on, ends at the first id that
- * the log lacks, and takes the last eviction that it has found. A small cache spares repeated
- * lookups. */
+ * An eviction's event id is computed from the partition, the stream, its next version, and its
+ * generation. So a lookup tries the generations from 0 on, ends at the first id that the log lacks,
+ * and takes the last eviction that it has found. A small cache spares repeated lookups. */
 #include "bucketd/core/events/evicted.h"
 
 struct evictions {
@@ -19,7 +15,7 @@ static enum err find_cached(struct events *events, uint32_t partition, struct sp
 static enum err look_up(struct events *events, uint32_t partition, struct span name, uint64_t next,
                         struct evictions *ret_evictions);
 
-/* A setting is *unloaded* if its stream has got an event since the eviction, which happened at the
+/* A setting is unloaded if its stream has got an event since the eviction, which happened at the
  * next version `evicted_next`. An empty stream without any entry may be evicted too, unless the log
  * has no eviction at all: `evicted_from` is the first one's position, or 0. */
 enum err evicted_find_setting(struct events *events, const struct stream_ref *stream,

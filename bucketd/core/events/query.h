@@ -1,7 +1,6 @@
 /* Reads of single events, of a stream's version, and of chunks of a stream, a partition or the
- * bucket. Requests from *links* (connections to netd, which serves clients) see only committed
- * events. The bucket's own checks use query_read, which sees the whole log. A *chunk* is the events
- * of one reply, and the *watermark* the end of the committed events. */
+ * bucket. Requests from netd see only committed events. The bucket's own checks use query_read,
+ * which sees the whole log. */
 #pragma once
 
 #include "bucketd/core/scan/reader.h"

@@ -1,8 +1,6 @@
-/* A FIFO queue of the requests that wait in a bucket, which counts them and their bytes. Its owner
- * enforces any limit. A queued request is one allocation: the owner's struct of `size` bytes, which
- * begins with a struct queued_request, followed by the packed message. The message is unpacked
- * again from that copy, so its views stay valid after the buffer in which it arrived is gone.
- * `link` names the connection that sent it. */
+/* A queued request is one allocation: the owner's struct of `size` bytes, which begins with a
+ * struct queued_request, followed by the packed message. The message is unpacked again from that
+ * copy, so its views stay valid after the buffer in which it arrived is gone. */
 #include "bucketd/core/events/request_queue.h"
 
 #include <stdlib.h>

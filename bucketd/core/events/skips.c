@@ -1,6 +1,5 @@
-/* Lets filtered scans skip empty ranges: *gaps* (proto/gaps.h), in which an earlier scan has found
- * that no event passes the filter. A range counts sequences in a partition, or positions in the
- * whole bucket. For each chunk of a scan:
+/* Uses and records the gaps of filtered scans. A gap counts sequences in a partition, or positions
+ * in the whole bucket. For each chunk of a scan:
  *
  * 1. If the chunk begins inside a known gap, its source moves to the far end of that gap.
  * 2. The chunk is read.
@@ -13,12 +12,7 @@
  * 1. A gap has only committed events, so no truncation makes it wrong.
  * 2. The filter has rejected each event in a gap. So a chunk records nothing if it has dropped
  *    events for their positions alone, or if corruption may hide the end of the log.
- * 3. Only scans with the same filter and the same treatment of erased events share a gap.
- *
- * A *chunk* is the events of one reply. A scan's *source* is its iterator: `at` is its current
- * number, `end` its last one, and `watermark` the end of the committed events. It `spans_bucket` if
- * it counts positions, the places in the global order. `more` says that the scan goes on after this
- * chunk. */
+ * 3. Only scans with the same filter and the same treatment of erased events share a gap. */
 #include "bucketd/core/events/skips.h"
 
 #include "common/assert.h"

@@ -1,14 +1,12 @@
 /* Assigns positions ("stamps") to events, and promises readers of the global order that no further
  * event will be stored at or below a position. Such readers merge all buckets, and can deliver an
  * event only with that promise from each. Only the bucket's leader runs this code. A position is
- * roughly a Unix time in nanoseconds, taken from the numbers that belong to this bucket alone, its
- * lane (common/position.h).
+ * one of the numbers that belong to this bucket alone, its lane (common/position.h).
  *
  * The leader keeps a high-water mark in memory, stamps.high:
  * 1. An event gets the first number of the lane that is above the mark and not below the
- *    *proposal*, the clock of the netd (the process that serves clients) that has sent the append.
- *    The mark then rises to that number. A write of the leader's own has no proposal, and takes one
- *    from the clock.
+ *    *proposal*, the clock of the netd that has sent the append. The mark then rises to that
+ *    number. A write of the leader's own has no proposal, and takes one from the clock.
  * 2. To promise ("close") a position, the leader raises the mark to it. If the log has nothing that
  *    high, the leader also appends a BOUND entry with a higher number. The reply waits until the
  *    log is committed.
@@ -23,11 +21,7 @@
  * A bound lies 250 ms beyond the promise, so that most promises write nothing. While readers ask,
  * the next bound shares the sync of an append. A quiet bucket has too few appends for that, and
  * puts its bound 1 s ahead. After a failover, such a far bound would push positions ahead of the
- * time, so the new leader waits until its clock has reached the bound.
- *
- * wal_reached is the position of the log's last event. Stored positions begin at POSITION_FLOOR,
- * and events of older formats have computed ones up to POSITION_OLD_END, just below. The *cluster's
- * time* is the one that the clocks of a majority of the nodes have reached. */
+ * time, so the new leader waits until its clock has reached the bound. */
 #include "bucketd/core/events/events.h"
 
 #include <inttypes.h>

@@ -1,9 +1,8 @@
 /* Connects the bucket to the leader's side of two-phase commits (../transactions): it passes on
- * requests, the time, and lost links (connections to netd, the process that serves clients). Writes
- * that wait for a locked key are served through the queue of appends, so this file retries that
- * queue whenever one of them may be able to continue. Each turn (event-loop iteration) of a leader
- * also checks for prepares that have lasted too long, and retries a commit or abort (*settlement*)
- * that has met a full disk. */
+ * requests, the time, and lost links. Writes that wait for a locked key are served through the
+ * queue of appends, so this file retries that queue whenever one of them may be able to continue.
+ * Each turn of a leader also checks for prepares that have lasted too long, and retries a
+ * settlement that has met a full disk. */
 #include "bucketd/core/events/append.h"
 
 void transactions_on_request(struct appends *appends, uint32_t link, const struct msg *msg)

@@ -2,11 +2,11 @@
  * isn't trimmed. Three things can raise it, and the highest result wins:
  * 1. The limit on the count in the configuration's deletion.rules.
  * 2. The stream's own retention setting: MAXLEN, and a trim by MAXAGE that is due.
- * 3. The request's own trim options (*asks*, proto/deletion.h), such as XADD's MAXLEN or MINID.
+ * 3. The request's own trim options (proto/deletion.h), such as XADD's MAXLEN or MINID.
  *
  * With the option ACKED, 2 and 3 stop at the first event that a consumer group needs, because it
- * hasn't read or acknowledged it. A *schedule*, an event that waits to fire at a time, is needed
- * too. The result is stored with the event, so replicas don't repeat the decision.
+ * hasn't read or acknowledged it. A schedule that hasn't fired is needed too. The result is stored
+ * with the event, so replicas don't repeat the decision.
  *
  * The invariant is that a stream's beginning only rises, and never passes its next version.
  *

@@ -1,7 +1,6 @@
-/* Encodes and decodes the file `holds` of a sealed segment, from which a start finds the *holds*:
- * the prepares of two-phase commits that aren't settled, and so lock their keys. It is a snapshot
- * with a checksummed header, which names the segment's last entry, and an array of struct
- * stored_hold: one for each prepare that was open at that entry, ascending by idx.
+/* The file `holds` is a snapshot with a checksummed header, which names the segment's last entry,
+ * and an array of struct stored_hold: one for each prepare that was open at that entry, ascending
+ * by idx.
  *
  * The file says only where each prepare's entry lies, not what it contains. So it has no content
  * that an erasure would have to remove. Beside the place, it has the ids and the deadline by which

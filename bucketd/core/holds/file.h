@@ -1,6 +1,5 @@
-/* The file `holds` of a sealed segment (log/format.h). It lists where the *holds* lay that were
- * open at the segment's end: the prepares of two-phase commits that weren't settled, and so lock
- * their keys. A start reads it instead of the whole log. */
+/* The file `holds` of a sealed segment (log/format.h). It lists where the holds lay that were open
+ * at the segment's end. A start reads it instead of the whole log. */
 #pragma once
 
 #include "bucketd/core/holds/holds.h"

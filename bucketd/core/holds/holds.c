@@ -1,7 +1,5 @@
-/* The lock table of a bucket, which every replica derives from its log. A *hold* is one open
- * prepare of a two-phase commit. It has a *lock* for each of its claims (claim.h): partition keys,
- * streams' names, event ids that a client has chosen, and the consumer groups' pending events that
- * it acknowledges (*acks*). A hold follows its entries:
+/* The lock table of a bucket, which every replica derives from its log. A hold has a lock for each
+ * of its claims (claim.h), and follows its entries:
  *
  * 1. Its ENTRY_PREPARE adds it, with a copy of its keys and acks after its struct.
  * 2. Its ENTRY_SETTLED sets settled_idx, which takes it out of the view HOLDS_NEWEST, by which the
@@ -12,7 +10,7 @@
  *
  * Invariants: `all` is sorted by idx, and `settled` by settled_idx, so commits work at the lists'
  * heads and truncations at their tails. `count`, `bytes` and `room` (the disk space that settling
- * needs) sum the holds without a settled_idx. A *part* is a key's events in a hold. */
+ * needs) sum the holds without a settled_idx. */
 #include "bucketd/core/holds/holds.h"
 
 #include <stdlib.h>

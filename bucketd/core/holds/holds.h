@@ -1,5 +1,5 @@
 /* The open prepares of a bucket's log (log/prepare.h). Each is a *hold*: it locks its keys until it
- * is settled. A *part* is a key's events in it. The module is pure.
+ * is settled. Each key's events in it form one part. The module is pure.
  *
  * Every replica has one set of holds, which two *views* filter: by the committed entries, or by
  * all. A hold knows the idx of its ENTRY_PREPARE and of its ENTRY_SETTLED, so a truncation only

@@ -1,9 +1,7 @@
-/* Finds the *holds* again at a start, without reading the whole log. A hold is an open prepare of a
- * two-phase commit, which locks keys until a later entry settles it. When a segment is sealed, its
+/* Finds the holds again at a start, without reading the whole log. When a segment is sealed, its
  * file `holds` lists where they lie. A start does this:
  *
- * 1. If the newest segment's checkpoint, the log's state at its beginning, counts no open prepare,
- *    there is nothing to do.
+ * 1. If the newest segment's checkpoint counts no open prepare, there is nothing to do.
  * 2. If the previous segment's file is intact and fits the log, the listed entries are read. One
  *    that has moved, because its segment was rewritten, is searched for.
  * 3. Otherwise ever longer stretches at the log's end are replayed, until as many open prepares are

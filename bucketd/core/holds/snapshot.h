@@ -1,10 +1,5 @@
-/* A snapshot of the *holds* at the end of a segment, so that a start reads only the newest segment.
- * A hold is an open prepare of a two-phase commit, which locks partition keys.
- *
- * A segment's checkpoint says how many prepares are open where it begins. Usually none is, and then
- * no file is written or read. Otherwise the file `holds` of the segment before says where they lie
- * in the log, and a start reads just these entries. Without that file, it reads segments backwards
- * until it has found as many, and writes the file again. */
+/* A snapshot of the holds at the end of a segment, so that a start reads only the newest segment.
+ * Usually no prepare is open there, and then no file is written or read. */
 #pragma once
 
 #include "bucketd/core/holds/holds.h"

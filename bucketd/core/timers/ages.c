@@ -1,12 +1,7 @@
-/* The table of the ages of a bucket's events, by which retention trims. It does no I/O. Each *mark*
- * states a fact: the log up to this *point* (an event's position in the global order, or in a log
- * without positions an entry's index) was committed by this time, on a monotonic clock. The marks
- * are in an array that is sorted by point and by time alike.
- *
- * One bisection therefore serves lookups by either. A new commit appends a mark. A fact from
- * elsewhere, such as an earlier process, is *merged*, and replaces the marks that it makes
- * needless. Thinning joins neighbours, and always keeps the later time, so no step makes an event
- * older than it is.
+/* The marks are in an array that is sorted by point and by time alike, so one bisection serves
+ * lookups by either. A new commit appends a mark. A fact from elsewhere, such as an earlier
+ * process, is merged, and replaces the marks that it makes needless. Thinning joins neighbours, and
+ * always keeps the later time, so no step makes an event older than it is.
  *
  * A fact doesn't say how much thinning has already taken from the ages of its events. But they were
  * committed after the previous mark, so that mark's time bounds their error. The errors of

@@ -1,8 +1,4 @@
-/* The internals of a bucket's table of timers, for table.c and retentions.c. The table has two
- * sets, the waiting schedules and the retention settings of single streams, and finds a stream in
- * either by a 128-bit hash. Changes apply before their entries are committed, so each set has an
- * undo log for truncations. The setting of an empty stream may be *evicted* from memory into the
- * log, and is loaded again when the stream gets an event (a *refill*). */
+/* The internals of a bucket's table of timers, for table.c and retentions.c. */
 #pragma once
 
 #include "bucketd/core/timers/table.h"

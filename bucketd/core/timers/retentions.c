@@ -1,14 +1,5 @@
-/* Keeps the table of the streams' retention settings (maximum length and age) in step with the log.
- *
- * An empty stream keeps its setting, but must not take memory for good. So the table is a cache,
- * and the log is its store. A setting is *idle* while its stream is empty. The leader *evicts* an
- * idle setting by logging it under an event id that follows from the stream, its next version and a
- * *generation*, which counts repeated evictions. When the stream gets an event again (a *refill*),
- * each replica adds an *unloaded* setting, which a lookup of that id fills or drops. An entry
- * without values is a *tombstone*: it hides an evicted setting that was removed later.
- *
- * The invariant is that a stream's setting is the one in the table; or else, if the stream is
- * empty, that of its last eviction; or else none.
+/* Keeps the table of the streams' retention settings in step with the log. retentions.h has the
+ * rules, and their invariant.
  *
  * Raft may truncate uncommitted entries, so `change` logs the old value before it replaces or
  * removes a setting. The idle flag and the leader's waits have no undo: the leader checks them

@@ -8,11 +8,11 @@
  * 2. Beyond a few thousand idle settings, the leader *evicts* them. It logs a trim that repeats the
  *    setting, under an event id that follows from the stream and its next version. Every replica
  *    then drops the setting, and the index of ids finds it again (events/evicted.h).
- * 3. When an empty stream without a setting gets an event, every replica adds an *unloaded* setting
- *    with that event's version. It looks the id up in the background, and fills or drops the entry.
- * 4. A setting may change while its stream stays empty. It is then evicted again under the id
- *    of the next *generation*, and the last one counts. A removal stays as a *tombstone* until
- *    then.
+ * 3. When an empty stream without a setting gets an event (a *refill*), every replica adds an
+ *    *unloaded* setting with that event's version. It looks the id up in the background, and fills
+ *    or drops the entry.
+ * 4. A setting may change while its stream stays empty. It is then evicted again under the id of
+ *    the next generation, and the last one counts. A removal stays as a *tombstone* until then.
  *
  * The invariant is that a stream's setting is the one in the table; or else, if the stream is
  * empty, that of its last eviction from `evicted_from` on; or else none. Version 0.4.0 takes an

@@ -1,15 +1,9 @@
-/* A bucket's table of timers, which has two sets: the schedules (events that wait to fire at a
- * time), and the retention settings of streams (retentions.c). It does no I/O, and knows a stream
- * by a 128-bit hash, its *slot*. A schedule waits exactly while its event is the last one of its
- * stream and isn't deleted. So any later event ends it, including the one that the leader appends
- * to fire it.
+/* The schedules in a bucket's table of timers, and the table's snapshots, which have timers in the
+ * same form as the undo logs. A `slot` is a stream's 128-bit hash.
  *
- * 1. Every replica applies each entry as it is appended, committed or not.
- * 2. Until the commit, an undo log keeps the replaced value, which a truncation (`cut`) restores.
- * 3. A snapshot stores the table at a segment's end, with timers in the same form as the undo logs.
- * 4. During a start, `defers_from` is set, and once the table has that many schedules, changes
- *    queue in a backlog. While that isn't empty, all changes of schedules pass through it, so they
- *    keep the log's order.
+ * During a start, `defers_from` is set, and once the table has that many schedules, changes queue
+ * in a backlog. While that isn't empty, all changes of schedules pass through it, so they keep the
+ * log's order.
  *
  * `by_time` is a set's heap, in nanoseconds. A change with a `due_ms` of UINT64_MAX ends a
  * schedule. `settings.cache` has the last lookup of a retention setting that was evicted to the

@@ -1,5 +1,4 @@
-/* Lists the *claims* of a request: all that it needs for itself, and that a prepared transaction (a
- * *hold*) would lock against it. These are:
+/* Lists the claims of a request (holds/claim.h). These are:
  * - its partition keys, written or only checked;
  * - the names of the streams that it writes, since a name belongs to one key in its partition;
  * - the event ids that a client has chosen;

@@ -1,11 +1,9 @@
-/* Watches the ages of a leader's *holds*, the open prepares of two-phase commits, which lock their
- * keys. A transaction is coordinated by a netd, the process that serves clients. That netd may be
- * gone, so:
+/* Watches the ages of a leader's holds. The netd that coordinates a transaction may be gone, so:
  *
  * 1. A hold that outlasts the time allowed by its prepare is *overdue*. The leader reports it to
  *    its own netd each second. That netd asks for the outcome, and settles the hold.
  * 2. If even that fails, as when the bucket with the transaction's commit record is unreachable,
- *    the hold becomes *stuck*: 5 s after it was overdue, but not within a new leader's first second
+ *    the hold becomes stuck: 5 s after it was overdue, but not within a new leader's first second
  *    (hold_stuck_ns). Requests that wait for it are then woken, and fail, so nobody waits for long.
  *
  * Time never ends a hold: only a settlement does. The file also lists the holds for the

@@ -1,6 +1,5 @@
 /* The first phase of a two-phase commit, on a bucket's leader. A prepare has several partition
- * keys, each with its events (its *part*), guards and conditions. Once it is in the log, it is a
- * *hold*, which locks those keys until it is settled (committed or aborted).
+ * keys, each with its part, guards and conditions.
  *
  * 1. A repeated prepare finds its own hold, and gets its first reply.
  * 2. Each key is validated, and looked up for duplicates, as an append of that key alone would be.
@@ -13,10 +12,8 @@
  * is checked here, because a committed part can't be refused. The reply waits for the entry's
  * commit.
  *
- * Guards and conditions are what the transaction expects of streams and of queries. The `proposal`
- * is the lowest position in the global order that the prepare may get, and the `deadline` the
- * highest at which the transaction may commit. A check that returns false has sent the reply, or
- * has left the request waiting. */
+ * The `proposal` is the lowest position that the prepare may get. A check that returns false has
+ * sent the reply, or has left the request waiting. */
 #include "bucketd/core/transactions/transactions.h"
 
 static const char *request_problem(const struct msg_append_req *req);

@@ -1,6 +1,6 @@
-/* The second phase of a two-phase commit, on a bucket's leader: it ends a *hold*, an open prepare.
- * On commit, each key's events (its *part*) become an ordinary entry, without any further check,
- * and then an ENTRY_SETTLED ends the hold. An abort writes only the latter.
+/* The second phase of a two-phase commit, on a bucket's leader. On commit, each part becomes an
+ * ordinary entry, without any further check, and then an ENTRY_SETTLED ends the hold. An abort
+ * writes only the latter.
  *
  * Invariants:
  * 1. Each part is stored exactly once. A leader may be deposed between any two of these entries, so
@@ -11,10 +11,8 @@
  * 3. A hold of which a part is stored can't be aborted.
  * 4. Settling is idempotent: without the hold, nothing is written.
  *
- * The `proposal` is a position in the global order above the transaction's commit record, and the
- * parts are stored from there on. `acks` are acknowledgements for consumer groups, which go into
- * the ENTRY_SETTLED. append_enter and append_leave bracket reads, and ERR_AGAIN repeats the step
- * after a wait. `done_bytes` then skips the keys that are stored. */
+ * The `proposal` is a position above the transaction's commit record, and the parts are stored from
+ * there on. After a wait for the disk, `done_bytes` skips the keys that are stored. */
 #include "bucketd/core/transactions/transactions.h"
 
 static enum err commit(struct transactions *transactions, struct settle_request *request,

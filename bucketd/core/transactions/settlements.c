@@ -4,8 +4,8 @@
  * stays first in its queue until it has its reply, so it can continue after a wait for the disk.
  *
  * The two kinds have separate queues, so that a settlement that waits on a full disk holds up no
- * question. Such a settlement is retried every 100 ms. A deposed leader drops both queues, and
- * netd, the process that coordinates, asks the new one: both requests may be repeated. */
+ * question. Such a settlement is retried every 100 ms. A deposed leader drops both queues, and netd
+ * asks the new one: both requests may be repeated. */
 #include "bucketd/core/transactions/transactions.h"
 
 #define SETTLE_REQUESTS_MAX 65536U

@@ -1,7 +1,5 @@
 /* The participant in a two-phase commit over several partition keys
- * (proto/messages_transactions.def). It runs on a bucket's leader. A *hold* is an open prepare,
- * which locks its keys. A *part* is one key's events. The *line* is the queue of requests that wait
- * for a hold.
+ * (proto/messages_transactions.def). It runs on a bucket's leader.
  *
  * The log has all that must outlive a leader (../holds). This folder has only requests that wait,
  * and drops them when the leader is deposed.

@@ -1,9 +1,7 @@
-/* The leader's wait queue (*line*) for requests that need something which a prepared transaction
- * has locked. Such a lock is a *hold*, and what a request needs are its *claims*: keys, streams'
- * names, event ids and pending events (claims.c).
+/* The leader's wait queue for requests with a claim that a hold has locked.
  *
  * Each claim has a FIFO queue, and so has each connection and each transaction. A waiter has a
- * *ticket* in all of its queues, and goes on when it is first in them and no other hold has one of
+ * ticket in all of its queues, and goes on when it is first in them and no other hold has one of
  * its claims. So nobody starves, and a connection keeps its order. The end of a hold or of a waiter
  * wakes only those directly behind it.
  *
@@ -13,14 +11,13 @@
  * 2. A holder's commit never waits. Its prepare had none of its events, so another transaction may
  *    hold a stream's name that it needs, and wait for one of its keys. It fails instead of
  *    deadlocking.
- * 3. A request fails instead of waiting for a hold that is long overdue (*stuck*).
+ * 3. A request fails instead of waiting for a hold that is long overdue.
  *
  * The bucket's own writes (struct own_write) wait here as requests without a link. Queues are known
  * by hashes, and a collision only makes a request wait longer.
  *
- * A `deadline` is the highest position in the global order at which a transaction may commit. Only
- * the requests of two-phase commits have one. Positions are roughly times, and a `proposal` is the
- * one at which the request was sent. `allowance_ms` is the time that the attempt may take. */
+ * Only the requests of two-phase commits have a `deadline`. Positions are roughly times, and a
+ * `proposal` is the one at which the request was sent. */
 #include "bucketd/core/transactions/transactions.h"
 
 #include <stdlib.h>
@@ -229,9 +226,8 @@ void waiters_clear(struct transactions *transactions, bool answers)
     transactions->led_ns = 0;
 }
 
-/* An *own write* is a schedule that fires, or a trim by age. ERR_HELD makes it wait, and ERR_BUSY
- * says that the line has too many. An own write claims what an append or a deletion of its stream
- * would. Each write counts as a connection, whose ticket shows that it is in the line already. */
+/* An own write claims what an append or a deletion of its stream would. Each write counts as a
+ * connection, whose ticket shows that it is in the line already. */
 static enum err admit_own(struct transactions *transactions, const struct own_write *write)
 {
     const struct line *line = &transactions->line;

@@ -4,9 +4,8 @@
  * An event's age is the time for which its bucket has been running since the event's commit. Only
  * monotonic clocks measure it, so no wall clock can make a trim early.
  *
- * 1. Every replica notes when it sees the log committed up to each *point*, which is an event's
- *    position in the global order, or an entry's index in a log without positions. Such a note is a
- *    *mark* in the table of ages (timers/ages.h). A failover therefore loses no time.
+ * 1. Every replica notes when it sees the log committed up to each point, as a mark in the table of
+ *    ages (timers/ages.h). A failover therefore loses no time.
  * 2. The leader now and then writes its table of ages into the log, as a *record*. A restarted
  *    process, a new replica and a restored store go on from the last record. A replica that returns
  *    gets a new one at once, because it may soon lead.

@@ -1,15 +1,13 @@
 /* Checks a transaction's conditions (docs/internals/replication.md 5.12). A condition is a filter
- * on one partition key, and a position `after`, a place in the global order of events. It holds if
- * no event above that position passes the filter. The leader searches its whole log, uncommitted
- * events included, and stores the transaction before it checks another one. So no event can come
- * between the check and the write.
+ * on one partition key, and a position `after`. It holds if no event above that position passes the
+ * filter. The leader searches its whole log, uncommitted events included, and stores the
+ * transaction before it checks another one. So no event can come between the check and the write.
  *
  * Each condition gives one of four results:
  * - No event matches, and the condition holds.
  * - An event matches. The refusal, ERR_CHANGED, waits for a proof that this replica still leads.
  * - The search has spent its budget, which exists because all other appends wait meanwhile. The
- *   reply is ERR_FAR. netd, the process that serves the client, then reads the range itself, and
- *   asks again with a later `after`.
+ *   reply is ERR_FAR. netd then reads the range itself, and asks again with a later `after`.
  * - Something can't be read. That is an error, and never counts as "no match". */
 #include "bucketd/core/write/write.h"
 

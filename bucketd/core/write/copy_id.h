@@ -1,4 +1,4 @@
-/* The id of a schedule's *copy*, the event that it fires (schedules.c).
+/* The id of a schedule's copy, the event that it fires (schedules.c).
  *
  * It is an ordinary time-based id, with its time and 12 random bits in the first half. The second
  * half is a digest of the schedule's id, with the same partition hash. Ids survive compaction and

@@ -1,7 +1,6 @@
 /* Resolves a deletion on the leader: XDEL, DEL, XTRIM, XCFGSET and their like. A deletion is an
- * append of one event to the partition's stream `$deletions` (proto/deletion.h). netd, the process
- * that serves clients, sends what the client asked for (the *ask*), and deletes_check completes the
- * event:
+ * append of one event to the partition's stream `$deletions` (proto/deletion.h). netd sends what
+ * the client asked for (the *ask*), and deletes_check completes the event:
  *
  * 1. It turns the request into exact versions, against the end of the log. Replicas and later
  *    restarts thus apply the same deletion without deciding anything.
@@ -12,13 +11,7 @@
  * 4. The result is attached to the event, and described as JSON in its metadata.
  *
  * The event only hides what it deletes. Compaction removes the content later, so a start reads
- * again the deletions that aren't carried out yet (deletes_load.c).
- *
- * The result trims the stream from `first_before` to `first`, and erases the versions below
- * `erased_below` and those in `versions`. A *pending* event is one that a group hasn't
- * acknowledged. A group on a virtual key such as $all is *ordered*, and links those of one ordering
- * key in a *chain*. A check that meets ERR_AGAIN (append_must_wait) is repeated after the disk has
- * delivered. */
+ * again the deletions that aren't carried out yet (deletes_load.c). */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>

@@ -6,11 +6,9 @@
  * *withheld* (deletion/deletions.h), up to a sequence that the evidence decides:
  * - If an index still lists the record, that tells its sequence.
  * - Otherwise the record lies in a *hole*, a corrupt or missing stretch of the log without an
- *   index. The sequence is then the end of the partition's newest *gap*: its events in holes.
+ *   index. The sequence is then the end of the partition's newest gap: its events in holes.
  * - A gap after the last known record may hide further ones. It doesn't count if compaction has
- *   finished beyond its hole, or if nothing shows that the bucket is used for deletions.
- *
- * A *part* is a segment, or an intact stretch of one between holes (index/catalog.h). */
+ *   finished beyond its hole, or if nothing shows that the bucket is used for deletions. */
 #include "bucketd/core/write/write.h"
 
 #include "common/partition_map.h"

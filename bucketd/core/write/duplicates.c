@@ -8,10 +8,9 @@
  * - ERR_REPEAT: an event records a command of ECOMMIT that another request has committed.
  * - A new request: none of its ids is stored. A lookup that fails is never taken for this.
  *
- * An id that netd, the process that serves clients, drew at random can only have been stored by a
- * copy of the same request. Such a request names a position that the bucket had committed before
- * the first copy was sent, and only the segments with later events are searched. Any other id is
- * looked up in the whole log.
+ * An id that netd drew at random can only have been stored by a copy of the same request. Such a
+ * request names a position that the bucket had committed before the first copy was sent, and only
+ * the segments with later events are searched. Any other id is looked up in the whole log.
  *
  * A *command* is a client's id for one ECOMMIT. The event that records it has a hash of the
  * request, which tells a retry from another request. A deletion is an event too (APPEND_DELETES).

@@ -4,8 +4,8 @@
  * 1. XACKDEL skips it unless it is pending in the group, and otherwise acknowledges it.
  * 2. With ACKED, it stays if a consumer group still needs it (ack_floor.h).
  * 3. Otherwise it is listed for erasure, even if it is trimmed: its content may still be on a disk.
- * 4. A scheduled event is stored twice: as the *schedule*, and in the next version as the *copy*
- *    that fires. Producers know one id, and workers the other. So either takes the other with it.
+ * 4. A scheduled event is stored twice: as the schedule, and in the next version as the copy that
+ *    fires. Producers know one id, and workers the other. So either takes the other with it.
  * 5. XDELEX and XACKDEL also take the replaced and cancelled schedules directly before the event,
  *    which no group delivers.
  *
@@ -15,10 +15,7 @@
  *
  * An erasure of all versions below some number needs only step 4, for the last of them.
  *
- * An erasure removes an event's content, and a trim only hides the versions below the stream's
- * beginning, `first`. A *pending* event is one that a consumer group hasn't acknowledged. The flag
- * DELETION_ACKNOWLEDGES stands for XACKDEL, and DELETION_DEQUEUES for that and XDELEX. ERR_AGAIN
- * repeats the selection after a wait for the disk. */
+ * The flag DELETION_ACKNOWLEDGES stands for XACKDEL, and DELETION_DEQUEUES for that and XDELEX. */
 #include "bucketd/core/write/write.h"
 
 #include "bucketd/core/events/ack_floor.h"

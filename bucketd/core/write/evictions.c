@@ -1,8 +1,5 @@
-/* Keeps the retention settings of empty streams from filling the memory. Such a setting is *idle*.
- * The leader *evicts* it by logging it in an event of `$deletions`, the stream that logs deletions,
- * under an id that follows from the stream, and every replica then drops it. When the stream is
- * refilled, every replica loads the setting again by that id, in the background.
- * timers/retentions.h has the details.
+/* Evicts the retention settings of empty streams from memory into events of `$deletions`, and loads
+ * them again after a refill. timers/retentions.h has the rules.
  *
  * An eviction is a permanent record, unless it is also the trim that empties the stream. So the
  * leader evicts only if all of these hold:
@@ -10,7 +7,7 @@
  * 2. The stream wasn't refilled before, or has had time to be refilled again.
  * 3. No replica of version 0.4.0 was heard lately.
  *
- * The removal of an evicted setting, a *tombstone*, is evicted at once. */
+ * A tombstone is evicted at once. */
 #include "bucketd/core/write/write.h"
 
 #define IDLE_SETTINGS_MAX 4096U

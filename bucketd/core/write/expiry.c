@@ -1,10 +1,8 @@
-/* Trims streams by the ages in deletion.rules, the configuration's retention policies, a segment at
- * a time. aging.c measures the ages, in *points*: positions in the global order, or entry indexes
- * in a log without positions.
+/* Trims streams by the ages in deletion.rules, a segment at a time. aging.c measures the ages.
  *
- * 1. Once an hour, each replica takes a *look*. It starts a new segment if the open one has events
+ * 1. Once an hour, each replica takes a look. It starts a new segment if the open one has events
  *    older than a sixth of the shortest age. So a segment spans little time.
- * 2. After its look, the leader takes each rule in turn, and *walks* the streams of each segment
+ * 2. After its look, the leader takes each rule in turn, and walks the streams of each segment
  *    whose last event has the rule's age. It trims the rule's streams up to the segment's end, by
  *    events in the stream `$deletions`, a few hundred streams in a step.
  * 3. A replica that was filled later, or a rule that was added later, meets segments that span more
@@ -15,12 +13,7 @@
  *
  * No event is trimmed before its age, and while the leader can write, events live for at most about
  * 1.25 times their age. The progress is only in memory. A new leader starts at the first segment,
- * which is safe because trimming a stream twice changes nothing.
- *
- * For each rule, the segments below `done_below` are trimmed, and the next one up to the position
- * `done_until`. `held_in` is 1 + the first segment with a locked key, or 0. `rule` is the current
- * rule, or the number of rules between looks. aging_old_until returns the point up to which events
- * have an age. */
+ * which is safe because trimming a stream twice changes nothing. */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>

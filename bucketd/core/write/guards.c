@@ -5,8 +5,8 @@
  *   all of its events were deleted.
  * - GUARD_EMPTY: the stream has no visible event.
  * - GUARD_INTACT and GUARD_KEY_INTACT: nothing of the stream, or of the partition key, was erased
- *   since the client read it, when the partition had `length` events (its *watermark*). An erasure
- *   removes content without changing any version. In doubt, this one fails.
+ *   since the client read it, when the partition had `length` events. An erasure removes content
+ *   without changing any version. In doubt, this one fails.
  * - GUARD_COMMAND: no other request has recorded the command, a client's id for one ECOMMIT.
  *   Otherwise the result is ERR_REPEAT.
  * - GUARD_CHAIN: the earlier appends of the client's chain are stored (../events/order.h).

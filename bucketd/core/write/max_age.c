@@ -14,11 +14,7 @@
  * 4. When a stream is empty, its setting may be evicted from memory (evictions.c).
  *
  * No event is trimmed before its age, and none stays for longer than the slack after it, unless a
- * group needs it, a two-phase commit has locked its key, or the leader can't write.
- *
- * A *point* is an event's position in the global order, by which ages are looked up. A stream's
- * `ends` are its first untrimmed version and its next one. A group's *part* is its cursor and
- * pending events in one partition. ERR_AGAIN repeats the work after a wait. */
+ * group needs it, a two-phase commit has locked its key, or the leader can't write. */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>

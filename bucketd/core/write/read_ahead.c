@@ -1,8 +1,4 @@
-/* Prefetches the index pages that queued appends will need. Appends are checked one after the
- * other, so each would otherwise wait for the disk by itself. When one append's check misses a
- * page, this file makes the lookups of that append and of those behind it: event ids, streams, and
- * the streams of guards (such as WATCH). The pager, which reads files without blocking, notes each
- * miss, and reads them all in one round trip.
+/* Makes the lookups of the queued appends: event ids, streams, and the streams of guards.
  *
  * The results are dropped, so a mistake here costs time, but can't change any reply. The requests
  * aren't validated yet, so nothing here may rely on more than their packing. */

@@ -1,10 +1,10 @@
 /* Fires schedules. A *schedule* is a stored event that has a due time, and hides its real type. It
  * waits for as long as it is its stream's last event (timers/table.h).
  *
- * When it is due, the leader appends a *copy* with the real type, a new id and the next version.
- * That is an append like any other: it waits for a locked key, retention applies to it, and it ends
- * the schedule. A schedule therefore fires exactly once, across crashes and leader changes: either
- * the copy is in the log, or the schedule still waits.
+ * When it is due, the leader appends a copy with the real type, a new id and the next version. That
+ * is an append like any other: it waits for a locked key, retention applies to it, and it ends the
+ * schedule. A schedule therefore fires exactly once, across crashes and leader changes: either the
+ * copy is in the log, or the schedule still waits.
  *
  * After a start, the table of timers first works off its backlog, the changes that recovery has put
  * off. No schedule fires until then, because a later event may have cancelled it. */
