@@ -1,10 +1,6 @@
-/* The low-priority thread on which a bucket's merges run, one job at a time. It is created with the
- * first job. All public functions are called in the event loop's thread.
- *
- * A semaphore hands the job to the thread, and a post without a job ends the thread. `has_worked`
- * and an eventfd hand the job back, and the loop then calls its `done`. uv_async_t isn't used,
- * because the loop would spin while this thread is preempted inside uv_async_send. The poll handle
- * keeps the loop alive only while a job runs. */
+/* The thread for merges is created with the first job. A semaphore hands the job to the thread, and
+ * a post without a job ends the thread. `has_worked` and an eventfd hand the job back, and the loop
+ * then calls its `done`. The poll handle keeps the loop alive only while a job runs. */
 #include "bucketd/background.h"
 
 #include <sys/eventfd.h>

@@ -1,5 +1,4 @@
-/* The thread that flushes a bucket's log, one job at a time. All public functions are called in the
- * event loop's thread, which polls for the job's end with flusher_take.
+/* The event loop polls for the end of a flush with flusher_take.
  *
  * A semaphore hands the job to the thread, and a post without a job ends the thread. The atomic
  * `state` hands the job back. The thread wakes the loop only if the loop has changed RUNNING to

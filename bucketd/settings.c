@@ -1,7 +1,6 @@
-/* Computes a bucket's settings from the node's configuration and from the arguments that the
- * supervisor gives its process. The node's budgets for caches and background I/O are divided evenly
- * among `sharers` buckets. The read cache (`shelf`) is taken off the cache budget first. Features
- * that store newer kinds of data are enabled only once the data directory's format allows them. */
+/* The node's budgets for caches and background I/O are divided evenly among `sharers` buckets. The
+ * read cache is taken off the cache budget first. Features that store newer kinds of data are
+ * enabled only once the data directory's format allows them. */
 #include "bucketd/settings.h"
 
 #include "common/assert.h"

@@ -1,10 +1,8 @@
-/* Connects a bucket with its deletions. A trim or an erasure hides events at once (deletion/), and
- * compaction takes their content off the disk later, in passes called *rounds* (repair/reclaim.c).
+/* Connects a bucket with its deletions (deletion/), and with compaction (repair/reclaim.h).
  *
  * A start reads how far compaction has come, if that record fits the log and its files. It removes
- * a half-written segment, and loads the
- * deletions that still wait. Each turn (event-loop iteration) then retries a failed load, applies
- * the retention policies (`rules`), and advances compaction, which is told if the log awaits a
+ * a half-written segment, and loads the deletions that still wait. Each turn then retries a failed
+ * load, applies the retention policies, and advances compaction, which is told if the log awaits a
  * repair. All of this is skipped until `deletions.possible` is set: by the data format, or by
  * finding compaction's progress file. */
 #include "bucketd/core/bucket_internal.h"

@@ -1,18 +1,12 @@
 /* The entry points through which a bucket gets messages, each of which is passed to the module that
- * handles it. A `link` is a connection to a netd, the process that serves clients.
+ * handles it.
  *
- * Reads take two steps. They first go to the *gate*, which delays a read until this replica is in
- * sync and no prepared transaction concerns it. The gate then calls dispatch_read. To *follow* a
- * partition is to subscribe to its live events.
+ * Reads take two steps. They first go to the gate, which delays a read until this replica is in
+ * sync and no prepared transaction concerns it. The gate then calls dispatch_read.
  *
  * Messages of other replicas arrive at bucket_on_peer_message. They are dropped if this replica is
- * being removed, or if Raft doesn't admit their sender. A `tick` is Raft's heartbeat, which repair
- * and the eviction of retention settings read too.
- *
- * Among the other messages, a close_req asks for a promise that no further event is stored at or
- * below a position in the global order. settle_req and outcome_req are the second phase of a
- * two-phase commit, and holds_req lists the open prepares. `shown` counts the reads that netd has
- * answered from the shared-memory cache. */
+ * being removed, or if Raft doesn't admit their sender. Repair and the eviction of retention
+ * settings read Raft's heartbeats too. */
 #include "bucketd/core/bucket_internal.h"
 
 static void follow(struct bucket *bucket, uint32_t link, const struct msg_follow_req *req);
@@ -104,8 +98,8 @@ void dispatch_read(void *ctx, uint32_t link, const struct msg *msg)
         query_on_message(&bucket->events, link, msg);
 }
 
-/* The reply has the *watermark*, the end of the committed events, after which live events follow.
- * query_whole_partition fails the request itself. */
+/* The reply has the watermark, after which live events follow. query_whole_partition fails the
+ * request itself. */
 static void follow(struct bucket *bucket, uint32_t link, const struct msg_follow_req *req)
 {
     struct events *events = &bucket->events;

@@ -1,6 +1,5 @@
-/* Divides the log of a stopped bucket (the parent) into the logs of the buckets that take over its
- * partitions (the children), for `sierradb restore --buckets`. The parent is only read, once. For
- * each of its segments:
+/* Reads the parent's log once, and writes the logs of its children. For each of the parent's
+ * segments:
  *
  * 1. The segment must continue the previous one, by index, term and hash chain. A missing or
  *    corrupt entry gives ERR_CORRUPT.
@@ -9,8 +8,8 @@
  *    add_short (an entry without events) or add_transaction.
  * 3. Each child that has got an entry seals a segment, which has the age of the parent's.
  *
- * At the end, a child whose highest position in the global order is below the parent's gets a BOUND
- * entry, which makes it assign only higher ones. After an error the children are unusable. */
+ * At the end, a child whose highest position is below the parent's gets a BOUND entry, which makes
+ * it assign only higher ones. */
 #include "bucketd/core/division.h"
 
 #include <stdlib.h>

@@ -4,9 +4,9 @@
  * - Jobs, which are blocking work in other threads. Running jobs are listed, so that the bucket can
  *   tell how long it has waited for the disk, and can free them when it ends. Failed jobs wait in a
  *   second list for their retries.
- * - Replies to a netd, the process that serves clients. They are preceded by `reached`, the last
- *   committed event's position in the global order. netd raises its logical clock to that before it
- *   passes a reply on, so the client's next event is ordered after what it has seen.
+ * - Replies to a netd. They are preceded by `reached`, the last committed event's position. netd
+ *   raises its logical clock to that before it passes a reply on, so the client's next event is
+ *   ordered after what it has seen.
  * - The cluster's time, which the clocks of a majority of the nodes have reached. It replaces this
  *   machine's clock if the two differ by more than CLOCK_ERROR_MS_MAX.
  *

@@ -1,10 +1,8 @@
 /* Takes the inventory of the older segments: which files they have, and what their headers say. It
- * is taken while the bucket serves, so that the time of a start doesn't grow with the store. A
- * *summary* is a filter over the indexes of INDEX_SUMMARY_SEGMENTS segments, and *runs* are derived
- * copies of segments, sorted by stream.
+ * is taken while the bucket serves, so that the time of a start doesn't grow with the store.
  *
  * 1. A start looks at the newest segments only. Those below `segments.unchecked` are assumed to
- * have their files.
+ *    have their files.
  * 2. Jobs take the inventory of those, one summary's segments at a time, from the newest on.
  * 3. The bucket counts their bytes and streams, rebuilds missing indexes and summaries, and notes
  *    missing data for repair.

@@ -1,9 +1,7 @@
-/* Connects a bucket's background merges, of sorted runs and of lookup tables, with the supervisor,
- * the node's parent process. Both are derived files that speed up reads. The supervisor divides the
- * node's I/O budget for merges among the buckets that are merging, and tells each its share. The
- * bucket reports its lag: the most urgent class of merges that has fallen behind (tables of event
- * ids, tables of tags or *terms*, then runs), or MERGE_LAG_ROOM if one has while the merges of runs
- * wait for disk space. */
+/* Connects a bucket's background merges with the supervisor, which divides the node's I/O budget
+ * for merges among the buckets that are merging, and tells each its share. The bucket reports its
+ * lag: the most urgent class of merges that has fallen behind (merges/pace.h), or MERGE_LAG_ROOM if
+ * one has while the merges of runs wait for disk space. */
 #include "bucketd/core/bucket_internal.h"
 
 bool bucket_is_merging(const struct bucket *bucket)

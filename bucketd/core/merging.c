@@ -1,7 +1,6 @@
-/* Connects a bucket with its three sets of derived files, each of which has a scheduler for its
- * background merges: the sorted runs (copies of sealed segments, ordered by stream), and the lookup
- * tables of event ids and of tags (`terms`). This file decides when merges may run, and which files
- * give up their disk space (*room*) first.
+/* Connects a bucket with its three sets of derived files: the sorted runs, and the lookup tables of
+ * event ids and of tags (`terms`). This file decides when their merges may run, and which files
+ * give up their disk space first.
  *
  * Nothing is merged while the log is corrupt, unchecked or out of room, or while the bucket stops
  * or is removed. Runs also pause during a compaction (`reclaim`), because a merge could copy erased
@@ -9,12 +8,7 @@
  * checked after each pass of the scrubber.
  *
  * When the log needs room, the runs are dropped first, then the tables of tags, then those of
- * ids.
- *
- * Here `holed` means that the log has a corrupt stretch, `unchecked` counts the old segments whose
- * files a start hasn't inspected yet, and `copy` is COPY_KEPT unless this replica is being removed.
- * The scrubber verifies the log's checksums in the background. A `_turn` function runs in each
- * event-loop iteration, and returns when it needs the next one. */
+ * ids. */
 #include "bucketd/core/bucket_internal.h"
 
 #define FILE_BYTES_DEFAULT  (256ULL << 20)

@@ -1,15 +1,14 @@
 /* Connects a bucket with its Raft replica, mostly through Raft's callbacks:
  *
- * - Entries that a follower appends or truncates (`cut`) go to the indexes and other derived state.
+ * - Entries that a follower appends or truncates go to the indexes and other derived state.
  * - A commit shows events to readers, and sends the replies that waited for it.
  * - A deposed leader fails all waiting appends.
  * - A *dismissed* replica has a log that can't be kept. It quarantines the log, and begins anew.
  * - A *released* replica is no longer wanted on this node. It stops, and its files are removed once
  *   its jobs have ended.
  *
- * netd, the process that serves clients, answers reads from a shared-memory cache (`shelf`) without
- * asking the bucket. So replica_show_level publishes there until when this replica is known to be
- * in sync (*level*). */
+ * netd answers reads from the read cache without asking the bucket. So replica_show_level publishes
+ * there until when this replica is known to be in sync. */
 #include "bucketd/core/bucket_internal.h"
 
 #include <inttypes.h>

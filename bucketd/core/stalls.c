@@ -1,10 +1,5 @@
-/* Judges a replica's disk by how long the log, or a single read, has waited for it, so that Raft
- * can move leadership away from a bad disk. It does no I/O. A time of 0 means that nothing waits.
- *
- * A wait is slow from `limit_ns` on, which is at least READ_SLOW_MS_MIN for a read. The disk is
- * STALL_SLOW_DISK from its first slow wait on, until it has been quick for a while, and STALL_DISK
- * while a wait exceeds DISK_STALLED_MS. An idle disk proves nothing, so after a slow wait of the
- * log, recovery also needs a quick flush. */
+/* Judges a replica's disk by the rules of stalls.h. A wait is slow from `limit_ns` on, which is at
+ * least READ_SLOW_MS_MIN for a read. A time of 0 means that nothing waits. */
 #include "bucketd/core/stalls.h"
 
 #include "bucketd/core/env.h"

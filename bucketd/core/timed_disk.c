@@ -1,8 +1,6 @@
-/* A wrapper of the real disk, through which the bucket's thread can see that a read in a job's
- * thread hangs. It passes every operation on. While a read, a prefetch or the opening of an
- * existing file lasts, its start time is in a slot of an atomic array, where 0 marks a free slot.
- * The oldest of these times tells how long the disk has kept a single read waiting, whatever the
- * length of the jobs' queue. */
+/* Times the reads of jobs. While a read, a prefetch or the opening of an existing file lasts, its
+ * start time is in a slot of an atomic array, where 0 marks a free slot. The oldest of these times
+ * tells how long the disk has kept a single read waiting. */
 #include "bucketd/core/timed_disk.h"
 
 #include <stdatomic.h>

@@ -1,18 +1,11 @@
-/* A bucket's *turn*, which is one iteration of its event loop: what it does after the messages that
- * came in, and before it waits again. The *upkeep* is the background work, such as compaction,
- * scrubbing and merges. *Room* is disk space, and `copy` tells whether this replica is kept or is
- * being removed from the node.
+/* A bucket's turn: what it does after the messages that came in, and before it waits again. The
+ * *upkeep* is the background work, such as compaction, scrubbing and merges.
  *
  * A turn resumes the requests that waited, writes the entries that are due, replicates, does the
  * upkeep, flushes the log, and judges the disk. Each step returns the time at which it wants the
  * next turn, or NEVER. Most features cost one test of a field while they aren't in use. A flush in
  * this thread is followed by another turn at once, so the turn before it leaves the upkeep to that
- * one, and the appends don't wait for it.
- *
- * Raft's state is `raft`, and the log is `wal`. `holds` are the locks of two-phase commits,
- * `ledger` has the consumer groups and timers, and `reclaim` is compaction. Reads wait at the
- * `gate` until they may be served. The `pager` resumes work that has waited for the disk. A *split*
- * gives the store more buckets. */
+ * one, and the appends don't wait for it. */
 #include "bucketd/core/bucket_internal.h"
 #include "bucketd/core/scan/pace.h"
 

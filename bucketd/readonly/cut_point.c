@@ -1,6 +1,4 @@
-/* Finds where a position in the global order cuts a bucket's log: after the last transaction or
- * prepare (of a two-phase commit) that begins at or below it. Backup and restore use this to end
- * all buckets' logs at one consistent point.
+/* Finds a log's cut, by which backup and restore end all buckets' logs at one consistent point.
  *
  * Positions ascend in the log, but entries can only be read forwards within a segment. So the
  * segments are taken from the newest to the oldest, and each is read from its beginning, until one

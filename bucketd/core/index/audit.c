@@ -1,6 +1,6 @@
 /* Checks all pages of the files that are derived from one sealed segment: its index, its index of
- * event types (*names*), the *summary* of its range of segments, and its snapshots. Corrupt ones
- * are then rebuilt in the same way as when a lookup meets them. */
+ * event types, the summary of its range of segments, and its snapshots. Corrupt ones are then
+ * rebuilt in the same way as when a lookup meets them. */
 #include "bucketd/core/index/audit.h"
 
 #include <inttypes.h>

@@ -1,12 +1,6 @@
-/* The index cache: one memory budget for the pages that a bucket's lookups keep of its derived
- * files: segments' indexes, sorted runs and lookup tables. It does no I/O. A file's owner has a
- * *slot* (a pointer) for each page, which the cache clears when it evicts the page. Only
- * index_cache_evict evicts, so a page is valid until its next call, or until its owner drops it.
- *
- * Eviction picks pages at random. Lookups count a page's uses (index_cache_use). A picked page
- * loses one of them, and goes if it has none. An order by age would fail a walk over more pages
- * than fit. All pages are in one dense list, in which each knows its place, and the last page fills
- * the gap of a removed one. */
+/* Lookups count a page's uses (index_cache_use). A page that eviction picks loses one of them, and
+ * goes if it has none. All pages are in one dense list, in which each knows its place, and the last
+ * page fills the gap of a removed one. */
 #include "bucketd/core/index/cache.h"
 
 #include <stdlib.h>

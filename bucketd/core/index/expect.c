@@ -1,7 +1,7 @@
-/* Prefetches into the CPU's cache the line of a segment's Bloom filter that a lookup of a *term*
- * (the hash of a tag or an event type) will test. A search calls it for many segments first, so
- * that their cache misses overlap. It is only a hint: it never reads the disk, and does nothing
- * unless the filter's page is in the index cache. */
+/* Prefetches into the CPU's cache the line of a segment's Bloom filter that a lookup of a term will
+ * test. A search calls it for many segments first, so that their cache misses overlap. It is only a
+ * hint: it never reads the disk, and does nothing unless the filter's page is in the index
+ * cache. */
 #include "bucketd/core/index/bloom.h"
 #include "bucketd/core/index/file.h"
 #include "bucketd/core/index/terms.h"

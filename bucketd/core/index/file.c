@@ -8,9 +8,8 @@
  * and a bitmap says which are checked. A read that must wait for the disk fails like a corrupt
  * page, but sets `waits`, by which the caller tells the two apart.
  *
- * An entry describes a stream, a partition or a *term* (the hash of a tag or an event type), and
- * has a list of its events' *positions*, which here are offsets in the segment. A list of one
- * position is stored in the entry itself. A `bucket` here is a range of entries in the file's hash
+ * An entry describes a stream, a partition or a term, and has a list of its events' offsets. A list
+ * of one is stored in the entry itself. A `bucket` here is a range of entries in the file's hash
  * fanout. */
 #include "bucketd/core/index/file.h"
 

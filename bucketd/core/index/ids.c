@@ -1,9 +1,7 @@
-/* Lists the hashes of a sealed segment's event ids, with the events' offsets, from its index file
- * index.eidx. A background job builds the lookup tables of ids from them, by which appends find
- * duplicates across many segments. The file is a hash table: a bucket's number is the top bits of
- * an id's hash, and an entry's tag the next 32. Walking the buckets in order thus gives ascending
- * hashes. Any gap or descent is reported as ERR_CORRUPT, because a table of ids that lacked one
- * would let a duplicate in. */
+/* The file index.eidx is a hash table: a bucket's number is the top bits of an id's hash, and an
+ * entry's tag the next 32. Walking the buckets in order thus gives ascending hashes. Any gap or
+ * descent is reported as ERR_CORRUPT, because a table of ids that lacked one would let a duplicate
+ * in. */
 #include "bucketd/core/index/ids.h"
 
 #include "bucketd/core/index/file.h"

@@ -1,7 +1,5 @@
-/* Takes the inventory of one sealed segment, at or soon after a start: the size and edition
- * (version) of its data file, which index files exist, the counts in their headers, and whether
- * they were built from this data (`origin`). The bucket uses it to rebuild missing indexes and to
- * note missing data.
+/* Reads the size and edition of a sealed segment's data file, which index files exist, the counts
+ * in their headers, and whether they were built from this data (origin.h).
  *
  * It reads only the ends of the files. Corruption anywhere else is found by the lookup that meets
  * it, or by the scrubber. */

@@ -1,5 +1,4 @@
-/* Builds and reads name.nidx, a sealed segment's index of event types (*names*). A *position* here
- * is an event's offset in the segment.
+/* Builds and reads name.nidx, a sealed segment's index of event types.
  *
  * The segment's file is divided into NAMES_STRETCHES stretches of equal length. For each name, the
  * index has a bit for each stretch in which such an event begins, and the events' count, bytes and

@@ -1,10 +1,6 @@
-/* Reads the footer and the last event of a sealed segment's data file, by which the caller checks
- * that index files were made from this very file (their *origin*). Compaction moves events, so an
- * index of another version of the file would lead to the wrong ones. Index files name the footer's
- * checksum. Older ones don't, and must have the last event at its true offset.
- *
- * The footer is at a known place. The last event isn't, so the search tries each offset backwards
- * from the end, until bytes parse as an event and have the checksum for that offset. */
+/* Reads the footer and the last event of a sealed segment's data file. The footer is at a known
+ * place. The last event isn't, so the search tries each offset backwards from the end, until bytes
+ * parse as an event and have the checksum for that offset. */
 #include "bucketd/core/index/origin.h"
 
 #include <stdio.h>

@@ -150,8 +150,8 @@ static void seal_resume(struct job *base)
 }
 
 /* Replaces the index in memory by its files, unless writing them has failed (err), or opening them
- * fails. During a non-blocking lookup (an *attempt* of the pager), opening would return ERR_AGAIN,
- * so it is left to their first use. */
+ * fails. During an attempt of the pager, opening would return ERR_AGAIN, so it is left to their
+ * first use. */
 static enum err sealed(struct segments *segments, struct segment *segment, enum err err)
 {
     segments_forget_files(segments, segment->number);

@@ -1,9 +1,6 @@
-/* The in-memory index of a segment's tags: a hash table from *terms* (64-bit hashes of tags and
- * event types) to ascending lists of *positions* (the events' offsets in the segment). A truncation
- * of the log (`cut`) drops all positions from some offset on.
- *
- * Many terms occur only once, so a record holds a single position itself, and takes 16 bytes and a
- * cell. From its second position on, a term has a list, which doubles when it is full. */
+/* A hash table of terms. Many occur only once, so a record holds a single position itself, and
+ * takes 16 bytes and a cell. From its second position on, a term has a list, which doubles when it
+ * is full. */
 #include "bucketd/core/index/term_table.h"
 
 #include "bucketd/core/index/table.h"

@@ -1,6 +1,6 @@
 /* The in-memory index of a segment's tags, which serves until the segment is sealed and its index
- * files are written. It maps *terms* (64-bit hashes of tags and event types) to ascending lists of
- * *positions* (the events' offsets in the segment). Only this folder includes it. */
+ * files are written. It maps terms (terms.h) to ascending lists of offsets. Only this folder
+ * includes it. */
 #pragma once
 
 #include "common/bytes.h"

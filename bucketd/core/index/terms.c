@@ -1,11 +1,6 @@
-/* Computes *terms*, the 64-bit hashes by which events with tags are indexed, and looks them up in a
- * segment's index. Such an event has a term for its type (`name`), and two for each tag: with and
- * without the event's partition key, for queries within one key and across all. An event without
- * tags has none. A term leads to ascending *positions*, which are offsets in the segment. Terms may
- * collide, so a position is only a candidate.
- *
- * The index is in memory (term_table.h) or in the file tag.tidx. Both forms give a term's positions
- * by number, so one galloping search, index_seek_term, serves both. */
+/* Computes terms, and looks them up in a segment's index, which is in memory (term_table.h) or in
+ * the file tag.tidx. Both forms give a term's positions by number, so one galloping search,
+ * index_seek_term, serves both. */
 #include "bucketd/core/index/terms.h"
 
 #include "bucketd/core/index/file.h"

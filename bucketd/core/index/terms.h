@@ -2,8 +2,9 @@
  * data.evts) of one segment's events that have it.
  *
  * An event with tags has a term for its type (`name`), and two for each tag: with and without its
- * partition key. An event without tags has none. Terms may collide, so a position is only a
- * candidate, and the caller must check the event. The index also lists uncommitted events.
+ * partition key, for queries within one key and across all. An event without tags has none. Terms
+ * may collide, so a position is only a candidate, and the caller must check the event. The index
+ * also lists uncommitted events.
  *
  * catalog.h has the lookups in a bucket's segments and summaries. */
 #pragma once

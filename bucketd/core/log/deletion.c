@@ -1,13 +1,6 @@
-/* Encodes and decodes what a deletion does to one stream. The event that records the deletion
- * stores a list of these, in which numbers are varints unless a width is given:
- *
- *   stream's length u8 | stream | partition key | next | first_before | first - first_before |
- *   erased_below | count | number of versions | versions, u64 each
- *
- * `next` is the stream's next version. The versions below `first` are trimmed. Those below
- * `erased_below` and the listed ones, which ascend, are erased. `count` is for the client's reply.
- * Decoding rejects a record unless erased_below <= first <= next, so deletion_next_taken needs only
- * `first` and the list to tell which versions are gone ("taken"). */
+/* Encodes and decodes what a deletion does to one stream. Decoding rejects a record unless
+ * erased_below <= first <= next, so deletion_next_taken needs only `first` and the list of versions
+ * to tell which are gone ("taken"). */
 #include "bucketd/core/log/deletion.h"
 
 #include "common/varint.h"

@@ -1,9 +1,7 @@
-/* A blocking iterator over the entries of one segment, for backup, restore and other work on a
- * log's files. It drives the reader that serves lagging replicas (history.h) in the caller's
- * thread. That reader leaves out truncated entries, and verifies the others and their hash chain.
- * With `unsure`, it also delivers the entries before a corrupt stretch. A truncation is a later
- * record in the same file, so the stretch could hide that they were truncated. It fetches about
- * WAL_READ_BYTES at a time, and `left` is the part that wasn't handed out yet. */
+/* Drives the reader that serves lagging replicas (history.h) in the caller's thread, about
+ * WAL_READ_BYTES at a time. With `unsure`, that reader also delivers the entries before a corrupt
+ * stretch. A truncation is a later record in the same file, so the stretch could hide that they
+ * were truncated. */
 #include "bucketd/core/log/entries.h"
 
 enum err entries_open(struct entries *entries, struct disk *disk, const struct wal_config *wal,

@@ -1,21 +1,6 @@
-/* Encodes and decodes the two log entries of a two-phase commit. ENTRY_PREPARE holds a bucket's
- * share of the transaction (`keys`) and its acknowledgements for consumer groups (`acks`).
- * ENTRY_SETTLED has the outcome. Each record is `crc | length | kind | term | body`, with these
- * bodies:
- *
- *   prepare  struct stored_prepare | allowance_ms | events_in_all | keys | acks
- *   emptied  struct stored_prepare | allowance_ms | events_in_all | chain u64
- *   settled  transaction id | committed u8 | changes of consumer groups
- *
- * Other numbers are varints, and `keys` and `acks` begin with their lengths. Compaction *empties* a
- * settled prepare, to remove its content. The record then stores the value that the log's hash
- * chain had after it, which can't be computed any more. The readers check bounds and ranges, but
- * not the CRC.
- *
- * `position` is the prepare's place in the global order of events. The transaction is committed if
- * `commit_event` is stored, which must happen at or below the position `deadline`. A prepare that
- * is open for longer than `allowance_ms` is overdue. `events_in_all` counts the events in all
- * buckets. */
+/* Encodes and decodes the two log entries of a two-phase commit. Each record is `crc | length |
+ * kind | term | body`, with the bodies that prepare.h shows. Numbers without a width there are
+ * varints. The readers check bounds and ranges, but not the CRC. */
 #include "bucketd/core/log/prepare.h"
 
 #include "bucketd/core/log/event.h"

@@ -1,15 +1,12 @@
-/* The common code for snapshots of state that is derived from the log, such as consumer groups and
- * open prepares. A snapshot is a file in a sealed segment's directory, with the state at that
- * segment's end, so that a start needn't replay the whole log.
+/* The common code for snapshots, such as those of consumer groups and of open prepares.
  *
  * - A file is a header and a body, under one CRC that is salted with the segment's identity. The
  *   header names the segment's last entry, by its index and its hash chain.
- * - Pruning keeps the newest two files, and all that fit one disk block. A larger one stays only if
- *   the log since the last such one is SNAPSHOT_KEPT_RATIO times its size. Old files let a replay
- *   begin after a corrupt segment.
+ * - Pruning keeps the files that snapshot.h names. A file counts as small if it fits one disk
+ *   block.
  * - A replay rebuilds the state where a file is missing. It delivers a segment's entries and
- *   truncations (`cut`), but no entry after a gap. It succeeds only if the entries reach from the
- *   segment's checkpoint, which is the log's state at its beginning, to its last entry. */
+ *   truncations, but no entry after a gap. It succeeds only if the entries reach from the segment's
+ *   checkpoint to its last entry. */
 #include "bucketd/core/log/snapshot.h"
 
 #include <stdio.h>

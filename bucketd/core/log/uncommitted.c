@@ -1,6 +1,4 @@
-/* A FIFO queue of items that belong to uncommitted log entries, ordered by entry index. Deletions
- * and consumer groups queue the effects that wait for a commit, and timers their undo records. A
- * commit takes items from the front, and a truncation of the log (`cut`) drops them from the back.
+/* The queue of items that belong to uncommitted log entries.
  *
  * Items lie back to back in one buffer: a struct frame, then two byte strings of the owner, `head`
  * and `body`. Taking an item only advances the offset `taken`, so its views stay valid until the

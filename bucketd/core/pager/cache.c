@@ -2,7 +2,7 @@
  * a fixed number of frames, which a hash table with linear probing finds by segment and block. When
  * no frame is free, a clock hand evicts the next one without a recent hit.
  *
- * A bitmap of *marks* follows each block's bytes, one bit for each CACHE_MARK_UNIT of them. A mark
+ * A bitmap of marks follows each block's bytes, one bit for each CACHE_MARK_UNIT of them. A mark
  * says that the event beginning there needs no checksum test: it was verified, or this process
  * wrote it (cache_extend).
  *

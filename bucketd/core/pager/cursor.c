@@ -1,16 +1,13 @@
-/* A *cursor* gives one reader the bytes of the log's segment files. The reader moves it to a
- * record, and asks for a length. The reader verifies checksums itself, and the block cache
- * remembers which records have passed. The bytes come from the cheapest source that has all of
- * them:
+/* A reader moves its cursor to a record, and asks for a length. The bytes come from the cheapest
+ * source that has all of them:
  * 1. the cached block at the cursor, which cursor_move has already looked up;
  * 2. the window, which is the cursor's last read;
  * 3. several cached blocks, copied together;
  * 4. pager_read, which fills the window, and the cache too if it reads whole blocks. The reader's
- *    `planner` chooses how much is read. ERR_AGAIN means that the disk must be waited for.
+ *    `planner` chooses how much is read.
  *
- * A *place* is an offset with its cached block, so it points into the cache's memory. cursor_move
- * therefore forgets all places when the cache has changed, and so does the cursor's own
- * cache_put. */
+ * The cursor's places point into the cache's memory. cursor_move therefore forgets them all when
+ * the cache has changed, and so does the cursor's own cache_put. */
 #include "bucketd/core/pager/cursor.h"
 
 /* How much of an expected record the CPU prefetches. */

@@ -1,11 +1,5 @@
-/* The pager reads a bucket's files without blocking the bucket's thread. Work that may need the
- * disk runs as an *attempt*, between pager_enter and pager_leave. In an attempt, a read returns
- * what the kernel's page cache has, or else notes a *miss* and returns ERR_AGAIN. One job in
- * another thread then reads all misses, and the work is attempted again with those ranges
- * (*extents*) at hand. Outside of attempts, reads block. A *wait* is one piece of work's state
- * across its attempts.
- *
- * A wait goes round this cycle until an attempt ends without a miss:
+/* Each piece of work has a *wait*, its state across its attempts. A wait has *extents*, the ranges
+ * of files that it needs, and goes through this cycle until an attempt ends without a miss:
  *
  *   attempt -> queue `to_start` -> job -> queue `to_resume` -> attempt
  *
@@ -17,11 +11,7 @@
  * - Every work ends: after ROUNDS_MAX jobs without progress, its reads block. The work itself
  *   reports progress (pager_progress), which resets `rounds`.
  * - Memory is bounded: the queues stall while too many bytes are being read or wait to be sent.
- *   Work for appends, and work that holds a reply, goes first, so that it can free memory.
- *
- * A request needs `len` bytes at `offset`, and asks to read the wider range from..to - 1. It is
- * `sequential` if it is a large read of a scan. A wait's `held_bytes` are the reply that it has
- * built so far, and its `link` is the connection for that reply. */
+ *   Work for appends, and work that holds a reply, goes first, so that it can free memory. */
 #include "bucketd/core/pager/pager.h"
 
 #include <stdlib.h>

@@ -9,8 +9,8 @@
  * two logs has grown.
  *
  * A log that has grown goes on. One that hasn't stops serving and voting (`anew`) as soon as a
- * rival's heartbeat (`tick`) shows a committed birth. Both may have acknowledged events, so neither
- * is quarantined: the operator decides.
+ * rival's heartbeat shows a committed birth. Both may have acknowledged events, so neither is
+ * quarantined: the operator decides.
  *
  * Where neither log has grown, the majority's is the right one. That is decided elsewhere
  * (members_disown), where the minority's replicas stop until their logs can be quarantined. */

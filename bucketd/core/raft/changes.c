@@ -1,11 +1,11 @@
-/* Raft's membership changes. The leader changes the voters, step by step, until they are the
- * *wanted* nodes (the target placement), on the disks that these have now. A voter is a node
- * together with a disk id, so a node with a new disk must be removed and added again. Nothing is
- * stored about a move but the CONFIG entries, so the next leader goes on where this one ended.
+/* Raft's membership changes. The leader changes the voters, step by step, until they are the wanted
+ * nodes, on the disks that these have now. A voter is a node together with a disk id, so a node
+ * with a new disk must be removed and added again. Nothing is stored about a move but the CONFIG
+ * entries, so the next leader goes on where this one ended.
  *
  * Each step is the first of these that applies:
  *   1. Remove a voter that has lost its log, or has asked to leave.
- *   2. Add a wanted node that has caught up as a learner (*newcomer*).
+ * 2. Add a wanted node that has caught up as a learner.
  *   3. Remove an unwanted voter, once a learner is ready or all wanted nodes vote.
  *
  * Only one CONFIG is uncommitted at a time, and only after an entry of the leader's own term is

@@ -8,8 +8,8 @@
  * the CONFIG that names it only after both of them: it can't commit anything with one of the two
  * while the other still takes itself for one of a pair.
  *
- * A voter is a node together with a disk id, and peers report their disks in heartbeats (*ticks*).
- * A voter that joins gets the index of that CONFIG as its `generation`. */
+ * A voter is a node together with a disk id, and peers report their disks in heartbeats. A voter
+ * that joins gets the index of that CONFIG as its `generation`. */
 #include "bucketd/core/raft/internal.h"
 
 static bool is_of_two(const struct raft *raft);

@@ -1,8 +1,7 @@
-/* Keeps the table of the nodes that a Raft replica talks to: the voters of its log, the *wanted*
- * nodes (the target placement, which the node's network process sends), and *guests*. A guest is
- * any other node that sends heartbeats (ticks): a leader that this log doesn't name yet, or a
- * replica that is to be removed. It is forgotten when it has been silent for long. Messages of
- * nodes outside the table are dropped.
+/* Keeps the table of the nodes that a Raft replica talks to: the voters of its log, the wanted
+ * nodes, which netd names, and *guests*. A guest is any other node that sends heartbeats: a leader
+ * that this log doesn't name yet, or a replica that is to be removed. It is forgotten when it has
+ * been silent for long. Messages of nodes outside the table are dropped.
  *
  * If the table is full, a voter, a wanted node or a leader evicts the guest that has been silent
  * longest. */

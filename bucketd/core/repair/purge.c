@@ -1,9 +1,4 @@
-/* Takes erased content out of a corrupt segment that no other replica can repair (a *purge*), in
- * background jobs. The file is copied batch by batch. Intact (*whole*) records are copied, or
- * *emptied*: they keep their header, and lose their content. Damaged bytes are copied, and zeroed
- * only where the old index says that they are a deleted event's content. So all else that could be
- * read still can, and the corruption is reported as before. A *mark* is a batch's header. There are
- * three passes:
+/* Copies a corrupt segment batch by batch, in background jobs. There are three passes:
  * 1. PURGE_LOCATES notes each stretch of bytes that is no whole record. The old index then tells
  *    which events lie in those stretches (unreadable.h).
  * 2. PURGE_LOOKS stops after the first piece in which a byte would change. If there is none, the
@@ -17,10 +12,8 @@
  * offset, and is computed anew for whole records and marks. Damaged bytes get no new checksum, and
  * stay damaged.
  *
- * Three kinds of whole records are emptied: the deleted events in `plan`, events that the old index
- * lacks, and *prepares* that aren't in `kept`. A prepare is the first phase of a two-phase commit,
- * and holds copies of its events, which may be erased. `kept` lists those that are still open, and
- * so need their content.
+ * Three kinds of whole records are emptied, which leaves their header without their content: the
+ * deleted events in `plan`, events that the old index lacks, and prepares that aren't in `kept`.
  *
  * An emptied record stores the log's hash chain after it, which can't be computed without the
  * content. After damage, that value is wrong for the rest of the batch, which is corrupt anyway.
@@ -157,8 +150,8 @@ static enum err end_pass(struct purge *purge)
                          purge->index != NULL ? index_new(task->hash_seed, &salt) : NULL);
 }
 
-/* Writes the footer and the index. A *trim* raises a stream's first visible version, `first`. The
- * new index takes the trims from the old one, because a damaged event may have made some. */
+/* Writes the footer and the index. The new index takes the trims from the old one, because a
+ * damaged event may have made some. */
 static enum err finish(struct purge *purge)
 {
     struct rewrite *rewrite = purge->task.rewrite;

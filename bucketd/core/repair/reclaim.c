@@ -1,19 +1,15 @@
-/* Schedules and drives compaction (*reclaim*), which takes deleted content off this replica's disk.
- * A *round* is one pass, and carries out all deletions that are committed when it begins. A *trim*
- * hides a stream's oldest events, and an *erasure* demands that content leaves the disk. So erased
- * content must go. Trimmed events go where that frees enough space, or where they may have tags and
- * the round has erasures (`minds_tags`), since an erasure by tag can't find them any more.
+/* Drives the rounds of compaction. reclaim.h says what each carries out.
  *
  * reclaim_timing.c says when a round is due. The current merge of runs first completes its file,
  * which it would otherwise lose. The phases of a round are:
  *
  *   LEAVE -> RUNS -> for each segment: PLAN [-> EMPTY -> RELEASE] -> NOTE
  *
- * LEAVE waits for the log to seal its newest segment. RUNS takes content out of the sorted runs,
- * which are derived copies of segments. PLAN lists a segment's deleted events, EMPTY writes its new
- * file, and RELEASE frees the old one. NOTE records the round in a file. Planning runs in the
- * core's thread, in short steps. All other work on files runs in one job at a time, paced by
- * `bytes_per_s`. While a job runs, reclaim_turn leaves the round alone.
+ * LEAVE waits for the log to seal its newest segment. RUNS takes content out of the sorted runs.
+ * PLAN lists a segment's deleted events, EMPTY writes its new file, and RELEASE frees the old one.
+ * NOTE records the round in a file. Planning runs in the core's thread, in short steps. All other
+ * work on files runs in one job at a time, paced by `bytes_per_s`. While a job runs, reclaim_turn
+ * leaves the round alone.
  *
  * Invariants:
  * - A segment's new file takes its place only after the runs and the lookup tables of tags
@@ -22,10 +18,9 @@
  * - A round is recorded only if no segment has failed. After a failure it still goes through the
  *   other segments, and the next round plans the whole log.
  *
- * `goal` is what NOTE will record, and `done` what the last round has. In both, `idx` is the entry
- * up to which erasures are carried out, and no segment below `uncut` has hidden copies of events.
- * Those are entries that Raft has truncated (*cut*), and *prepares*, the first phase of two-phase
- * commits. A round with erasures removes them (`minds_cuts`), except for open prepares.
+ * `goal` is what NOTE will record, and `done` what the last round has. A round with erasures
+ * removes cut entries and settled prepares (`minds_cuts`), and trimmed events that may have tags
+ * (`minds_tags`).
  *
  * A round without erasures *goes back* before it rewrites a segment: it first empties the settled
  * prepares that lead up to it, from the segment `back_from` to `back_end`. Otherwise a trimmed
@@ -47,8 +42,8 @@
 #define REST_NS     1000000U
 /* A round without erasures leaves the newest segment only if that is at least 1/LEFT_PART full. */
 #define LEFT_PART 16U
-/* A *checkpoint* comes after this many events of `$deletions`, the stream that logs deletions. It
- * is a round with only NOTE, which keeps short what a start must read of that stream. */
+/* A checkpoint comes after this many events of `$deletions`. It is a round with only NOTE, which
+ * keeps short what a start must read of that stream. */
 #define CHECKPOINT_EVENTS 8192U
 
 static void begin_round(struct reclaim *reclaim);
@@ -405,7 +400,7 @@ static enum err plan_some(struct reclaim *reclaim)
 }
 
 /* A run that was put back from a copy of the directory may have trimmed events that its segment has
- * lost since. The round's *stamp*, which NOTE writes into the runs to show that they don't predate
+ * lost since. The round's stamp, which NOTE writes into the runs to show that they don't predate
  * it, would vouch for that run, so the first round after a start that promises the end of trimmed
  * events with tags also takes those from the runs. */
 static bool must_leave_runs(const struct reclaim *reclaim)

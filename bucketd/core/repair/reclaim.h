@@ -3,11 +3,11 @@
  *
  * A round carries out all deletions that are committed when it begins:
  * 1. The log leaves its newest segment, so that all deleted events are in sealed segments.
- * 2. If the round has erasures, the sorted runs (derived copies of segments) lose the erased
- *    content. No merge runs during a round.
+ * 2. If the round has erasures, the sorted runs lose the erased content. No merge runs during a
+ *    round.
  * 3. The round plans each segment that may have deleted events (scope.h), and rewrites it if needed
  *    (segment_compaction.h).
- * 4. If the round has erasures, the quarantined logs (*set aside*) are removed.
+ * 4. If the round has erasures, the quarantined logs are removed.
  * 5. The file segments/erased records the round (deletion/erased.h). From then on, other replicas
  *    get older entries only from the files.
  *
@@ -18,8 +18,8 @@
  * Step 3 rewrites a segment in these cases:
  * - The segment has erased content.
  * - Half of its bytes are trimmed, or half of the clients' events that have content.
- * - The round has erasures, and the segment has entries that were truncated from the log (*cut*),
- *   or settled prepares of two-phase commits. Both hold copies of events: a cut append was usually
+ * - The round has erasures, and the segment has entries that were truncated from the log, or
+ *   settled prepares of two-phase commits. Both hold copies of events: a cut append was usually
  *   repeated. An open prepare keeps its content, and the next round with erasures looks at its
  *   segment again.
  * - The round has erasures, and the segment has tags and any trimmed event. Erasing by tag finds
@@ -28,7 +28,7 @@
  *
  * Nobody can find a trimmed event afterwards, to erase it. Its other copies therefore go first:
  * those in the runs, and the prepares and cut entries that lead up to its segment. If a segment
- * loses *terms* (hashes of tags), the lookup table of terms that covers it goes first, too.
+ * loses terms, the lookup table of terms that covers it goes first, too.
  *
  * A start reads all of `$deletions` after the last round. While no erasure waits, a checkpoint
  * keeps that short: a round that has only step 5. */

@@ -1,18 +1,13 @@
-/* Lists the deleted events of one segment (its *plan*) for a pass of compaction (a *round*), by a
- * walk over the streams in the segment's index. It runs in the bucket's thread, in small steps. A
- * random sample of the trimmed events lets the caller estimate what a rewrite would free. A round
- * *minds tags* if it must remove all trimmed events of segments with tags.
+/* Lists the deleted events of one segment, by a walk over the streams in its index. It runs in the
+ * bucket's thread, in small steps. A random sample of the trimmed events lets the caller estimate
+ * what a rewrite would free.
  *
  * A stream's deleted events are a prefix of its versions, and single versions that were erased by
  * id. The prefix ends at the greater of the erased bound and the stream's first version after
  * trims, which the stream's newest segment and the table of deletions tell. The single versions are
  * then looked up one by one, so that the caller can rest between them.
  *
- * When in doubt, an event doesn't count as trimmed. That only keeps content longer.
- *
- * An erasure demands that content goes, while a trim only hides a stream's oldest events. `waiting`
- * has the erasures that no round has carried out. ERR_AGAIN means that an index page must come from
- * the disk, and the call is repeated then. */
+ * When in doubt, an event doesn't count as trimmed. That only keeps content longer. */
 #include "bucketd/core/repair/reclaim_plan.h"
 
 #include "proto/deletion.h"

@@ -1,4 +1,4 @@
-/* Decides when the next *round*, one pass of compaction, begins. reclaim.c has the round itself.
+/* Decides when the next round of compaction begins.
  *
  * A new deletion makes a round due after half of `within_ns`, which leaves the other half for the
  * work. A round is due at once when the tables of deletions are half full.

@@ -1,12 +1,7 @@
-/* Estimates how many bytes a segment's trimmed events take, so that compaction can decide whether a
- * rewrite pays without reading the whole segment. Indexes have the events' offsets, but not their
- * lengths.
- *
- * The sample is stratified: it has one random event out of each *stride* of offered events. When it
- * is full, it keeps a random one of each pair, and the stride doubles. It names the next event that
- * it wants in advance, so the owner looks up only those offsets. The estimate reads the header of
- * each sampled record, skips those that an earlier compaction has *emptied* of their content, and
- * multiplies the sum of the lengths by the stride. */
+/* The sample names the next event that it wants in advance, so the owner looks up only those
+ * offsets. When it is full, it keeps a random one of each pair. The estimate reads the header of
+ * each sampled record, skips those that an earlier compaction has emptied, and multiplies the sum
+ * of the lengths by the stride. */
 #include "bucketd/core/repair/sample.h"
 
 #include <xxhash.h>

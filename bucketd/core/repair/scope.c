@@ -1,19 +1,9 @@
-/* Finds the *scope* of a pass of compaction: the segments that may have deleted events, so that a
- * pass's cost doesn't grow with the log. The scope has all segments from `from` on, and the earlier
- * ones in `marks`. `touched` has the streams with deletions, and their deleted versions.
- *
- * 1. If the caller asks for it, as after a start, list_stream adds the streams that the newer
- *    segments' indexes show as trimmed to `touched`.
- * 2. follow_stream follows each of those streams back through the segments, as far as its oldest
- *    deleted version, and marks the segments with deleted versions.
+/* Finds a scope: list_stream does step 1 of scope.h if the caller asks for it, and follow_stream
+ * step 2.
  *
  * Each call makes one index lookup, so that the bucket's thread can rest between them. The scope
- * changes only after a lookup has succeeded, so one that must wait for the disk (ERR_AGAIN) is
- * repeated. The scope is never too small: too many streams, a corrupt segment (`holed`) or any
- * other failure zeroes it, which makes it the whole log.
- *
- * A trim raises a stream's `first` version, and is indexed in the segment that has its log entry.
- * The trimmed events themselves may lie in any older segment. */
+ * changes only after a lookup has succeeded, so one that must wait for the disk is repeated. Any
+ * failure zeroes the scope, which makes it the whole log. */
 #include "bucketd/core/repair/scope.h"
 
 #define NEWEST UINT64_MAX

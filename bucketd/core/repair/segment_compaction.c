@@ -1,8 +1,6 @@
-/* Rewrites one sealed segment without its deleted content, for compaction. Everything here runs in
- * background jobs, a piece at a time. The caller's `plan` lists the deleted events. They are
- * *emptied*: each keeps its header, and loses its content. So are the prepares of two-phase commits
- * that are settled. Entries that were truncated from the log (*cuts*) are left out. `minds_cuts`
- * makes those two a reason to rewrite, and `minds_tags` any newly trimmed event.
+/* Rewrites one sealed segment, in background jobs. The deleted events in the caller's `plan` are
+ * *emptied*: each keeps its header, and loses its content. `minds_cuts` makes settled prepares and
+ * truncated entries a reason to rewrite, and `minds_tags` any newly trimmed event.
  *
  * 1. open_old decides from the footer and the plan: write at once, look first, or leave the file.
  * 2. A look reads the entries until one would lose content, and then begins to write from the
@@ -13,12 +11,8 @@
  * The log's hash chain doesn't change: an emptied event or prepare stores the chain value that it
  * had with its content. finish checks that the new file ends with the old file's chain.
  *
- * If the file turns out to be corrupt and is the only copy, a *purge* (purge.h) takes over, which
- * copies the corrupt bytes along.
- *
  * A trim only hides events, so they go when that pays. An erasure (`has_erased`) demands that they
- * go, however few they are. Settled prepares and cuts matter because they hold copies of events.
- * `kept` lists the prepares that are still open, and keep their content. */
+ * go, however few they are. */
 #include "bucketd/core/repair/segment_compaction.h"
 
 #include "bucketd/core/log/event.h"
@@ -132,8 +126,7 @@ static enum err open_old(struct segment_compaction *compaction, struct disk *dis
     }
     compaction->start.segment = compaction->segment;
     compaction->start.disk_id = compaction->disk_id;
-    /* An *edition* is a version of the file. The next one stays in the old one's family, which
-     * tells the sorted runs (derived copies of segments) that they are still valid. */
+    /* The next edition stays in the old one's family, so the sorted runs stay valid. */
     compaction->start.edition =
         front.header_bad ? compaction->edition
                          : run_next_edition(front.header.edition, (uint32_t)compaction->edition);

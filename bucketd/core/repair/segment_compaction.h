@@ -1,7 +1,7 @@
 /* Rewrites one sealed segment, in pieces: deleted events and settled prepares lose their content,
- * and entries that were truncated from the log (*cut*) are left out. A file in which nothing would
- * change is only read, or not even that. A damaged file waits for its repair, or if there can be
- * none, is *purged*: rewritten with its corrupt bytes copied along (purge.h). */
+ * and entries that were truncated from the log are left out. A file in which nothing would change
+ * is only read, or not even that. A damaged file waits for its repair, or if there can be none, is
+ * rewritten with its corrupt bytes copied along (purge.h). */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"

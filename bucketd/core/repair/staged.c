@@ -1,7 +1,5 @@
-/* Replaces a sealed segment's data and index files so that a crash leaves either all old ones or
- * all new ones. The index of a corrupt segment can't be rebuilt from its data, so the new data must
- * never be left with the old index. The new files are complete and synced in REWRITE_DIR before
- * this begins.
+/* Exchanges a segment's files so that a crash leaves either all old ones or all new ones. The new
+ * files are complete and synced in REWRITE_DIR before this begins.
  *
  * 1. Each new file moves from REWRITE_DIR into the segment's directory, with the ending STAGED.
  * 2. The old index files are removed.

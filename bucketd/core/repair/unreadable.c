@@ -1,10 +1,5 @@
-/* Finds out which events lie in the corrupt stretches of a segment, for a *purge*, which compacts a
- * segment that no replica can repair. The purge then zeroes the content of those that are deleted
- * (in the `plan`), and puts all of them into the new index, so that reading them still fails as
- * corrupt. A *position* here is an offset in the segment, and a *term* the hash of a tag or an
- * event type.
- *
- * An index leads from events to positions, so the way back takes one walk over all of it:
+/* Finds out which events lie in the corrupt stretches of a segment. An index leads from events to
+ * positions, so the way back takes one walk over all of it:
  * 1. The partitions' lists give the position and the sequence of each event in a stretch.
  * 2. The streams' lists give those events their stream and version.
  * 3. The terms' lists give them their terms.

@@ -1,7 +1,6 @@
 /* The corrupt stretches of a segment's file, and the events that the segment's index places in
- * them. A *purge*, which compacts a segment that no replica can repair, needs these to erase and to
- * index events that can't be read. The `plan` lists the deleted events. A *position* here is an
- * offset in the segment, and a *term* the hash of a tag or an event type. */
+ * them. The compaction of such a file (purge.h) zeroes the content of those that are deleted, and
+ * puts all of them into the new index, so that reading them still fails as corrupt. */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
