@@ -1,5 +1,4 @@
-/* Checks and splits the addresses in the archive's settings: its URL, the S3 endpoint, the provider
- * of credentials and the proxy. Each parser returns NULL, or else what it expected.
+/* Parses the archive's URL, the S3 endpoint, the provider of credentials and the proxy.
  *
  * S3 addresses may have only characters that no server or library encodes in its own way. A
  * provider may use plain HTTP only on a loopback or link-local address, so that credentials never

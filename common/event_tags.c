@@ -1,6 +1,4 @@
-/* Splits and validates an event's tags, which are one string with commas between them. There are at
- * most EVENT_TAGS_MAX. Each is 1 to 255 bytes of UTF-8, without control characters or a space at
- * either end. Tags are compared byte by byte. */
+/* Splits and validates an event's tags, which are compared byte by byte. */
 #include "common/event_tags.h"
 
 #include "common/utf8.h"

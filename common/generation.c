@@ -1,7 +1,5 @@
-/* Makes, prints and parses *generations*, which tell a store apart from those that it was restored
- * or split from. A generation is one number, the seconds since 1970 followed by 24 random bits, so
- * generations sort by time. Its name is like 20261230-052737-ffffff, or "initial" for a store's
- * first. Only a name that prints back the same is accepted. */
+/* Makes, prints and parses generations. A name is like 20261230-052737-ffffff, or "initial" for a
+ * store's first. Only a name that prints back the same is accepted. */
 #include "common/generation.h"
 
 #include <stdio.h>

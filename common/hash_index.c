@@ -1,5 +1,4 @@
-/* An intrusive hash table of 64-bit keys, which may repeat. The caller owns the entries, and they
- * never move. Each cell is a doubly linked list, so removal needs no search. The cells double when
+/* Each cell of the table is a doubly linked list, so removal needs no search. The cells double when
  * there are as many entries, halve below a sixteenth of that, and are freed with the last entry. */
 #include "common/hash_index.h"
 

@@ -1,6 +1,4 @@
-/* The heap for merging sorted sources. Each source has one entry, with the key of its next item.
- * The first entry has the lowest key, and among equal keys the lowest source, so the order is
- * deterministic. It is a binary min-heap in an array. */
+/* The merge is a binary min-heap in an array, with one entry for each source. */
 #include "common/merge.h"
 
 #include "common/assert.h"

@@ -1,10 +1,6 @@
-/* Lets a sandboxed process read a few configured files, such as certificates, even after they are
- * replaced.
- *
- * A thread outside the sandbox opens the files, and passes their descriptors over a socket. A
- * request is only the number of a file in a fixed list, so the process can't name another path, and
- * files are opened read-only. The reply is an errno, or 0 with a descriptor. A process waits at
- * most REPLY_MS_MAX, and discards a late reply before it asks again. */
+/* A thread outside the sandbox opens the files read-only. Its reply is an errno, or 0 with a
+ * descriptor. A process waits at most REPLY_MS_MAX, and discards a late reply before it asks
+ * again. */
 #include "common/opener.h"
 
 #include <errno.h>

@@ -1,6 +1,5 @@
-/* Runs before main in the statically linked programs of the release's tarball. It keeps them from
- * loading the machine's modules for name lookups and OpenSSL, which are made for another C library.
- * It also points SSL_CERT_FILE at the machine's CA certificates, unless that is set. */
+/* Runs before main in the statically linked programs. The host's modules are made for another C
+ * library, and so must not be loaded. SSL_CERT_FILE is left alone if it is set. */
 #include "common/portable.h"
 
 #include <nss.h>

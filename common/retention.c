@@ -1,7 +1,5 @@
-/* Parses and applies the settings deletion.rules and deletion.streams, which are words with blanks
- * between them. A rule is PATTERN=DAYSd or PATTERN=EVENTS, and the first one whose glob pattern
- * matches a stream applies. deletion.streams lists the patterns of the streams in which clients may
- * delete.
+/* Parses and applies deletion.rules and deletion.streams. A rule is PATTERN=DAYSd or
+ * PATTERN=EVENTS, and the first one whose glob pattern matches a stream applies.
  *
  * A comma or semicolon is a *separator* only at the end of a word, and not after a backslash.
  * Inside a word it stays a part of the pattern: split there, `geo-*,*` would let clients delete

@@ -1,14 +1,6 @@
-/* The cluster's membership list (the *roster*), which nodes merge without consensus.
- *
- * Each node has one entry, whose version rises with each change. A merge keeps the later entry, by
- * a total order that also breaks ties between equal versions. Entries are marked as removed but
- * never dropped, and `is_even` never becomes false again. So nodes that have seen the same changes
- * have the same list in whatever order those came, which they check by roster_hash.
- *
- * An entry is found by the node's index, and has its address, zone and the number of its data
- * directory. A node is `preferred` if its zone should have the leaders. `is_even` asks for an even
- * placement of replicas and leaders. The *birth* is the set of nodes that the cluster was
- * bootstrapped with. */
+/* Merges membership lists without consensus, by a total order on each node's entries. Entries are
+ * marked as removed but never dropped, and `is_even` never becomes false again. So the order of the
+ * changes doesn't matter, which nodes check by roster_hash. */
 #include "common/roster.h"
 
 #include <stdlib.h>

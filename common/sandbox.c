@@ -1,6 +1,4 @@
-/* Confines a process to what its job needs, so that a flaw in it can do little harm.
- *
- * Each sandbox_enter_ function lists the paths and kinds of sockets for one program. Entering drops
+/* Each sandbox_enter_ function lists the paths and kinds of sockets for one program. Entering drops
  * root's capabilities, and then applies two mechanisms for good:
  *
  * - Landlock allows only the listed paths. Newer kernels also restrict TCP and signals.

@@ -1,6 +1,4 @@
-/* Helpers for UTF-8: a strict check, which rejects overlong forms and surrogates and takes ASCII
- * eight bytes at a time; the encoding of one character; and the escaping of any bytes for a
- * terminal. Control characters are those of C0 and C1, and DEL. */
+/* Checks, encodes and escapes UTF-8. The check takes ASCII eight bytes at a time. */
 #include "common/utf8.h"
 
 bool text_is_utf8(struct span text)

@@ -1,6 +1,5 @@
-/* Shows a long command's progress as one line on a terminal's stderr, with its share, rate and time
- * left. Nothing is shown in a pipe, or in the first second. The cursor waits in the line below, so
- * that an error that is printed meanwhile gets a line of its own. */
+/* Draws the line of progress. The cursor waits in the line below, so that an error that is printed
+ * meanwhile gets a line of its own. */
 #include "common/cli/progress.h"
 
 #include <stdio.h>

@@ -1,5 +1,4 @@
-/* Tells how wide a terminal is: 0 if the descriptor is no terminal, and 80 columns if it doesn't
- * say. */
+/* Asks the kernel for a terminal's size. */
 #include "common/cli/terminal.h"
 
 #include <sys/ioctl.h>

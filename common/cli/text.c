@@ -1,5 +1,4 @@
-/* Wraps text for a terminal. Lines break only at spaces, so a long word may exceed the width, and
- * further lines are indented. A width of 0 means no wrapping. Widths count bytes. */
+/* Wraps text for a terminal, word by word. */
 #include "common/cli/text.h"
 
 #include <stdarg.h>
