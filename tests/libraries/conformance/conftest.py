@@ -14,7 +14,7 @@ from driver import TESTED, Driver, RemoteClient
 from support.proxy import Proxy
 from support.timing import DEADLINE_S
 
-pytest_plugins = ["support.tenants", "databases", "sample_model"]
+pytest_plugins = ["support.tenants", "databases", "sample_model", "personal"]
 
 
 @pytest.fixture(scope="session")

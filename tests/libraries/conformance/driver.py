@@ -16,7 +16,7 @@ import sys
 import threading
 from pathlib import Path
 
-from driver_values import decode, decode_error, encode
+from driver_values import Draft, decode, decode_error, encode
 from sierradb import NewEvent, Park, RetryLater, UnavailableError
 from support.node import ROOT
 from support.timing import DEADLINE_S
@@ -46,10 +46,12 @@ def environment():
 
 
 class Driver:
-    def __init__(self, name, **variables):
+    """`log` is an open file for the driver's stderr, to which its library logs."""
+
+    def __init__(self, name, log=None, **variables):
         self.name = name
         self.process = subprocess.Popen(DRIVERS[name], stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8",
-                                        env=environment() | variables)
+                                        stderr=log, env=environment() | variables)
         self.inboxes, self.numbers, self.writing = {}, itertools.count(), threading.Lock()
         threading.Thread(target=self.listen, daemon=True).start()
 
@@ -98,7 +100,8 @@ class RemoteView:
     def run(self, function, arguments, raised):
         try:
             decided = function(self, *arguments)
-            self.driver.say(self.id, decided=[decided] if isinstance(decided, NewEvent) else list(decided or ()))
+            events = [decided] if isinstance(decided, NewEvent | Draft) else list(decided or ())
+            self.driver.say(self.id, decided=events)
         except BaseException as error:
             raised.append(error)
             how = "again" if error is self.last_error else THROWN.get(type(error), "own")

@@ -3,21 +3,66 @@ driver, the process that runs a library under test (clients/SCENARIOS.md).
 
 A value that JSON lacks becomes an object whose "$" names its type. A function can't travel, so it is sent as a
 placeholder, which decodes to the builtin `callable` as a sentinel. An Event is rebuilt from a row in the order of
-EVENT_FIELDS, with its type, tags and id as bytes and `due` in milliseconds."""
+EVENT_FIELDS, with its type, tags and id as bytes and `due` in milliseconds.
+
+A library's Personal is opaque, so the suite has plain data in its place: a Marked. A Draft stands for a NewEvent with
+such fields, which the driver builds as a user would. Both decode to themselves."""
 
 import dataclasses
+from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
+import sierradb
 from sierradb import Batch, Erased, Erasure, Event, Group, NewEvent, Outcome, Query, Versions, errors
 from sierradb.groups import DeliveredEvent
 from sierradb.model import milliseconds, to_bytes
 
+Personal = getattr(sierradb, "Personal", type("Personal", (), {}))
+ForgottenError = getattr(sierradb, "ForgottenError", type("ForgottenError", (errors.Error,), {}))
 RECORDS = {kind.__name__: kind for kind in (NewEvent, Query, Group, Erased)}
 ERRORS = {"conflict": errors.ConflictError, "unavailable": errors.UnavailableError,
           "unknown": errors.UnknownOutcomeError, "restored": errors.RestoredError, "refused": errors.RefusedError,
-          "undecodable": errors.DecodingError, "invalid": ValueError, "incomplete": TypeError, "missing": LookupError}
+          "forgotten": ForgottenError, "undecodable": errors.DecodingError, "invalid": ValueError,
+          "incomplete": TypeError, "missing": LookupError}
 EVENT_FIELDS = "version", "position", "type", "payload", "metadata", "tags", "id", "timestamp", "due"
-ERROR_FIELDS = "code", "text", "key", "kind", "source", "version", "position", "is_final", "stream", "type"
+ERROR_FIELDS = "code", "text", "key", "kind", "source", "version", "position", "is_final", "stream", "type", "subject"
+
+
+@dataclasses.dataclass(frozen=True)
+class Marked:
+    """A personal field. Its value is None if the subject is forgotten, or if the field is still sealed."""
+
+    subject: str
+    value: Any = None
+    is_sealed: bool = False
+
+
+@dataclasses.dataclass(frozen=True)
+class Draft:
+    """An event to append, whose `data` and `metadata` may have Marked fields. clients/SCENARIOS.md lists the
+    encodings."""
+
+    stream: str
+    type: str
+    data: Any
+    _: dataclasses.KW_ONLY
+    encoding: str = "json"
+    metadata: Any = None
+    tags: Sequence[str] = ()
+    due: timedelta | datetime | None = None
+
+
+class OpenedEvent(DeliveredEvent):
+    """An event with personal fields. Its `data` is the one that the library has given, or raises that one's error."""
+
+    line: dict[str, Any]
+
+    @property
+    def data(self) -> Any:
+        if "data_error" in self.line:
+            raise decode_error(self.line["data_error"])
+        return self.line["data"]
 
 
 def tagged(kind, value, *names):
@@ -35,18 +80,24 @@ def encode(value):
             return {"$": type(value).__name__, "value": milliseconds(value)}
         case range():
             return {"$": "range", "value": value.stop}
+        case Marked() | Personal():
+            content = {"sealed": True} if value.is_sealed else {"value": encode(value.value)}
+            return tagged("Personal", value, "subject") | content
+        case Draft():
+            return tagged("NewEvent", value, *(field.name for field in dataclasses.fields(value)))
         case NewEvent():
             metadata = value.metadata if isinstance(value.metadata, dict | None) else to_bytes(value.metadata)
             return tagged("NewEvent", value, "stream", "type", "tags", "due") | \
-                encode({"payload": to_bytes(value.payload), "metadata": metadata})
+                encode({"payload": payload_of(value), "metadata": metadata})
         case Query() | Group() | Erased():
             return tagged(type(value).__name__, value, *(field.name for field in dataclasses.fields(value)))
         case Event():
-            return tagged("Event", value, *EVENT_FIELDS, "stream", "fields", "deliveries")
+            return tagged("Event", value, *EVENT_FIELDS, "stream", "fields", "deliveries") | opened(value)
         case Erasure() | Outcome():
             return tagged(type(value).__name__, value, *value._fields)
         case Batch():
-            return tagged("Batch", value, *value._fields, "after", "full_checkpoint")
+            return tagged("Batch", value, *value._fields, "after", "full_checkpoint") | \
+                {"forgotten": list(getattr(value, "forgotten", ()))}
         case Versions():
             return tagged("Versions", value, "position") | {"value": list(value)}
         case dict():
@@ -54,6 +105,24 @@ def encode(value):
         case list() | tuple():
             return list(map(encode, value))
     return {"$": "function"} if callable(value) else value
+
+
+def payload_of(event: NewEvent) -> bytes:
+    """Only a client can encode a payload with personal fields. In an Outcome, the suite ignores such a payload."""
+    try:
+        return to_bytes(event.payload)
+    except (TypeError, ValueError):
+        return b""
+
+
+def opened(event: Event) -> dict[str, Any]:
+    """Returns the `data` or the `data_error` of an event with personal fields, and nothing for any other."""
+    if b"sealed_version" not in event.metadata:
+        return {}
+    try:
+        return {"data": encode(event.data)}
+    except Exception as error:
+        return {"data_error": encode_error(error)}
 
 
 def decode(fields):
@@ -67,7 +136,15 @@ def decode(fields):
             row[2], row[5], row[6] = map(to_bytes, (row[2], ",".join(row[5]), row[6]))
             row[8] = row[8] and milliseconds(row[8])
             strings = [to_bytes(text) for pair in fields["fields"].items() for text in pair]
-            return DeliveredEvent(row, fields["stream"], strings, fields["deliveries"])
+            if not {"data", "data_error"} & fields.keys():
+                return DeliveredEvent(row, fields["stream"], strings, fields["deliveries"])
+            event = OpenedEvent(row, fields["stream"], strings, fields["deliveries"])
+            event.line = fields
+            return event
+        case "Personal":
+            return Marked(fields["subject"], value, fields.get("sealed", False))
+        case "NewEvent" if "encoding" in fields:
+            return Draft(**fields)
         case "Batch":
             made = Batch(*map(fields.pop, Batch._fields))
         case "Versions":
@@ -97,6 +174,10 @@ def decode_error(line):
     kind = ERRORS.get(line["error"], RuntimeError)
     if kind is errors.DecodingError:
         return kind(line["stream"], line["version"], line["type"], line["message"])
+    if kind is ForgottenError:
+        error = kind(line["subject"])
+        error.subject, error.args = line["subject"], (line["message"],)
+        return error
     error = kind(line["code"], line["text"], "") if "code" in line else kind(line["message"])
     vars(error).update((name, line[name]) for name in ERROR_FIELDS if name in line)
     return error
