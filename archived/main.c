@@ -3,8 +3,8 @@
  * that no other program links an HTTP client.
  *
  * A message that is attached to the configuration chooses the mode. Without one it serves the node.
- * A task is run once. A split's plan makes it upload the new buckets (*children*) that a split into
- * more buckets is building. The directories are made before the process enters its sandbox. */
+ * A task is run once. A split's plan makes it upload the new buckets that the split is building.
+ * The directories are made before the process enters its sandbox. */
 #include <curl/curl.h>
 #include <malloc.h>
 #include <signal.h>

@@ -1,9 +1,4 @@
-/* Decides which bucket each of archived's worker threads serves next. It does no I/O. Each bucket
- * that the node leads has a shipper, which plans its archiving in steps, such as one upload, and
- * runs at most PLAN_SLOTS at once. A mailbox holds the "news" for it: the leader's term and commit
- * index, the generation (the store's folder in the archive), and perhaps a cut, which is a point
- * where a restore can end. Urgent work uploads new or lost entries; "upkeep" is the rest, such as
- * merges.
+/* Decides which bucket each of archived's worker threads serves next.
  *
  * Workers take the buckets in turn, for one step each, so that no bucket's backlog holds up
  * another. Urgent work goes before upkeep. A bucket runs one step at a time, so that its log is

@@ -1,11 +1,10 @@
 /* Schedules archived's worker threads over the buckets that the node leads. Each bucket has a
- * shipper (shipper.h), which plans its archiving in steps, and a mailbox for *news*: what the main
- * thread's last poll of the node (rounds.h) has found about the bucket.
+ * shipper (shipper.h), and a mailbox for *news*: what the main thread's last poll of the node
+ * (rounds.h) has found about the bucket.
  *
- * Workers take the buckets round-robin, for one step each. *Urgent* work uploads new or lost
- * entries, and *upkeep* is the rest, such as merges. Each class has its own share of the workers,
- * and upkeep leaves one slot of each bucket free, so upkeep that hangs never stops new entries. A
- * shipper changes its term only while none of its steps runs.
+ * Workers take the buckets round-robin, for one step each. Urgent work and upkeep (plan.h) each
+ * have their own share of the workers. A shipper changes its term only while none of its steps
+ * runs.
  *
  * The module is pure. Where there are threads, the caller holds one lock around each call. */
 #pragma once

@@ -1,13 +1,9 @@
-/* Proves that erased content has left one bucket's archive. It is a part of the planner (plan.c),
- * which proposes steps and gets their results, without I/O. An object holds a range of log entries,
- * and is "clean up to" an entry if it has nothing that the entries up to there erase. A marker is
- * an object that records such a finding for a whole listing. A generation is a store's folder in
- * the archive. keeps_ms (archive.storage_keeps_ms) is how long the storage keeps deleted objects.
- * plan->kept is what step 3 has found: nothing (NONE), another GENERATION, VERSIONING, or no answer
- * about versions (DENIED).
+/* Proves that erased content has left one bucket's archive, as a part of the planner. keeps_ms
+ * (archive.storage_keeps_ms) is how long the storage keeps deleted objects. plan->kept is what step
+ * 3 has found: nothing (NONE), another GENERATION, VERSIONING, or no answer about versions
+ * (DENIED).
  *
- * Let E, plan->log.erased_idx, be the entry up to which all replicas have compacted. step_is_due
- * says whether a time has come, and otherwise makes the planner wake by then.
+ * Let E, plan->log.erased_idx, be the entry up to which all replicas have compacted.
  *
  * 1. upkeep.c replaces each object that has content which the entries up to E erase.
  * 2. The planner lists the objects. That listing must begin after E was known, and after all

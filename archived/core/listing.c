@@ -1,12 +1,7 @@
-/* Keeps the list of one bucket's archived objects in memory, for the planner and for restores. An
- * object holds the log entries in (after, last]. Where objects overlap, a restore takes the one of
- * highest rank, which is mainly the order of writing. It uses an object only up to usable_idx, and
- * never a foreign one, which belongs to another log. An object with a position ends at a cut, a
- * point where a restore can end. Markers, which record proofs of erasure, are kept unsorted.
+/* The list of objects is an interval index in a sorted array. Markers are kept unsorted.
  *
- * The list is an interval index in a sorted array. Two bisections bound the objects that may
- * overlap a range of entries: one by `reach` finds the first, and one by `after` the end. Objects
- * seldom overlap, so few others lie between them.
+ * Two bisections bound the objects that may overlap a range of entries: one by `reach` finds the
+ * first, and one by `after` the end. Objects seldom overlap, so few others lie between them.
  *
  * Invariants, which hold except between listing_collect and listing_sort:
  * 1. Objects ascend by `after`, then by `last`, then by rank.

@@ -1,8 +1,8 @@
 /* The in-memory list of one bucket's archived objects, for the planner and for restores. Pure.
  *
- * An object has the log entries in (after, last], and objects may overlap. They are sorted by
- * `after`, then by `last`, then by rank, so binary searches find those that have an entry. name.h
- * explains ranks, cuts and markers. A *foreign* object belongs to another log. */
+ * Objects may overlap. They are sorted by `after`, then by `last`, then by rank, so binary searches
+ * find those that have an entry. name.h explains ranks, cuts and markers. A *foreign* object
+ * belongs to another log. */
 #pragma once
 
 #include "archived/core/name.h"

@@ -1,12 +1,8 @@
-/* Prints and parses the names of the archive's objects, erasure markers and membership records.
- *
- * A name is a row of lowercase hexadecimal numbers of fixed width, joined by hyphens, and one table
+/* A name is a row of lowercase hexadecimal numbers of fixed width, joined by hyphens, and one table
  * for each kind drives both directions. An object's name begins with its range of log entries, so
- * names sort in the order of the log. The parser accepts only text that the printer could write.
+ * names sort in the order of the log.
  *
- * An object has the entries in (after, last] of one bucket's log. A marker records that a listing
- * showed no content which the entries up to erased_idx erase. The tables address fields by offset,
- * so each field must be a uint64_t. */
+ * The tables address fields by offset, so each field must be a uint64_t. */
 #include "archived/core/name.h"
 
 #include <stddef.h>

@@ -1,5 +1,6 @@
 /* Prints and parses the names of archived objects (docs/internals/archive-format.md). A name has
- * all the metadata that the planner needs, so it can plan from a listing without a download. The
+ * all the metadata that the planner needs, so it can plan from a listing without a download. An
+ * object is *clean* up to an entry if it has nothing that the entries up to there erase. The
  * parsers return false for any text that the printers couldn't have written. Pure. */
 #pragma once
 

@@ -2,9 +2,8 @@
  * of a copy of this one that has gone its own way. Foreign objects are never deleted. The plan is
  * then JOINED, and may write, or BLOCKED if its uploads would begin a further history.
  *
- * This is the first work of a leader's planner (plan.c), which writes nothing until all listed
- * objects are judged. An object holds the entries in (after, last], and its name has the log's hash
- * chain at both ends. STEP_LOCATE asks the caller for the local log's chain at an entry.
+ * This is the first work of a leader's planner. STEP_LOCATE asks the caller for the local log's
+ * hash chain at an entry.
  *
  * An object is of this log if its last chain is the one that the log has at that entry, or the one
  * with which a later object of this log begins. An object beyond the commit index is foreign once

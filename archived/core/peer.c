@@ -1,6 +1,4 @@
-/* Checks that another node's archived objects can be read with this node's settings. If nodes have
- * different keys or storages (is_split), each can read its own objects back, but no restore gets
- * all buckets. This file only decides; a thread (ship/peer_reader.c) does the reads.
+/* Decides when to read another node's object (peer.h). ship/peer_reader.c does the reads.
  *
  * Each node names its newest object, the sample, in its gossiped note, and the supervisor passes on
  * that of the next node in a ring. This node reads that sample at most once in PEER_INTERVALS

@@ -1,10 +1,4 @@
-/* The planner makes one bucket's archive agree with the log of its leader. It does no I/O: a worker
- * takes a step from plan_next, carries it out, and reports through plan_on_*. An object holds the
- * log entries in (after, last], perhaps none, and its name has the log's hash chain at both ends. A
- * cut is a point where a restore can end: a position in the store's global order, which this bucket
- * reaches between the entries first_idx and second_idx. To "ship" is to upload new entries.
- *
- * This file has the order of the planner's work, and the shipping of new entries. Each step is
+/* This file has the order of the planner's work, and the shipping of new entries. Each step is
  * derived anew from the listing and the facts of the log. The first of these that has something to
  * do goes next:
  *
@@ -23,9 +17,7 @@
  * 3. An object has a position only if it ends exactly at that cut.
  *
  * A term begins PLAN_UNLISTED, and is PLAN_JUDGING after the first listing. It is then PLAN_JOINED
- * if the archive ends in this log, and otherwise PLAN_BLOCKED. A *slot* holds one running step.
- * erased_idx is the entry up to which all replicas have compacted erased content away. An object is
- * *clean* up to an entry if it has nothing that the entries up to there erase. */
+ * if the archive ends in this log, and otherwise PLAN_BLOCKED. A *slot* holds one running step. */
 #include "archived/core/internal.h"
 
 static void choose_upkeep(struct plan *plan, struct step *step);

@@ -1,7 +1,6 @@
 /* Finds what one bucket's archive has lost, records it for the operator (plan->finding), and plans
- * uploading it again from the log. It is a part of the planner (plan.c), and does no I/O. An object
- * holds the entries in (after, last]. It is "covered" if intact objects of higher rank, which are
- * later uploads, have all its entries, and "cold" if its storage class can't be read at once.
+ * uploading it again from the log. An object is *covered* if intact objects of higher rank have all
+ * its entries, and *cold* if its storage class can't be read at once.
  *
  * A listing shows a loss if it has fewer entries than the last one had, or if a new leader finds a
  * gap. Such a listing is made twice, because one in pages may miss both a merged object and the

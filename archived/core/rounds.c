@@ -1,9 +1,4 @@
-/* The state machine of archived's main thread. It does no I/O: rounds_next names an action, the
- * caller (ship/daemon.c) asks the supervisor, and passes the reply to rounds_on_*. Each round ends
- * with "news" for the shippers, which upload one bucket each.
- *
- * A *cut* is a position in the store's global order at which a restore can end, and a *point* is a
- * leader's term and commit index. A round takes a cut as a backup does (supervisor/backup/align.h):
+/* The main thread takes a cut as a backup does (supervisor/backup/align.h):
  *
  * 1. It notes the commit index of each bucket that the node leads: the first points.
  * 2. It asks for the store's position. All events up to the first points are at or below it.
@@ -29,8 +24,7 @@
  *
  * A point's idx is 0 if the leader can't give one yet, and its confirmed_ms is a time at which it
  * surely had all committed entries. A stop first *looks* at the cluster, then *cuts*, and then
- * waits until that cut is shipped. wanted_position is a cut that another node's stop waits for.
- * dispatch_has_cut tells whether a bucket's archive has an entry and a position. */
+ * waits until that cut is shipped. wanted_position is a cut that another node's stop waits for. */
 #include "archived/core/rounds.h"
 
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* Plans reading one bucket's archived objects back, because a storage says nothing when it loses or
- * corrupts one. It is a part of the planner (plan.c): it proposes STEP_FETCH, and hands the verdict
- * to repair.c. An interval is the time between uploads. The budget, bytes_per_s, is divided evenly
- * among the buckets. Two readers take turns, each at its own pace:
+ * corrupts one. The scrub proposes STEP_FETCH, and hands the verdict to repair.c. An interval is
+ * the time between uploads. The budget, bytes_per_s, is divided evenly among the buckets. Two
+ * readers take turns, each at its own pace:
  *
  * 1. The probe reads one object every PROBE_INTERVALS: the newest that was stored before the last
  *    probe. So it notices a storage that corrupts uploads, and one that has been emptied.

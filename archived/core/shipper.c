@@ -1,7 +1,4 @@
-/* Connects one bucket's plan (plan.c), which decides what to upload and delete, with the rounds
- * (rounds.c), which poll the node. It does no I/O. A round's "news" has the leader's term and
- * commit index, how far erasures are compacted, and perhaps a cut: a point where a restore can end.
- * For each piece of news, the shipper:
+/* For each piece of news about its bucket (dispatch.h), the shipper:
  *
  * 1. drops the listing if the generation has changed, because each generation is another folder of
  *    the archive;

@@ -1,7 +1,4 @@
-/* Decides how long a stopping node waits for the archive, so that a restore has the events that the
- * node has acknowledged. The rounds (rounds.c), which poll the node, feed it facts; it does no I/O.
- * A cut is a position in the store's global order up to which a bucket's events are archived. A
- * restore ends at the lowest cut of all buckets, whoever leads them. So a stop goes like this:
+/* A stopping node waits for the archive (stop.h) in these steps:
  *
  * 1. It checks whether each bucket keeps a quorum without the stopping nodes. If not, the store
  *    goes out of service with this stop (ends_store), and the supervisor makes netd take no further

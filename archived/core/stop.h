@@ -1,9 +1,9 @@
 /* Decides how long a stopping node waits for the archive, so that a restore without options has the
  * events that the node has acknowledged.
  *
- * A restore ends at the latest *cut*, a position in the global order, that all buckets have
- * archived. So the node takes a cut as its *target*, and waits until all leaders report it. If no
- * cut is possible, as without a quorum, it waits only for the entries of the buckets that it leads.
+ * A restore ends at the latest cut that all buckets have archived. So the node takes a cut as its
+ * *target*, and waits until all leaders report it. If no cut is possible, as without a quorum, it
+ * waits only for the entries of the buckets that it leads.
  *
  * The module is pure. The rounds (rounds.h) feed it, and the supervisor limits its time. */
 #pragma once

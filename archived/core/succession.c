@@ -1,7 +1,5 @@
-/* Chooses the generation for a restore that names none. A generation is a store's folder in the
- * archive. A split of the buckets continues the store in a new generation, the successor, which is
- * uploaded while it is built ("staged"). It gets a cut, a position where a restore can end, only
- * once it is in service. `cut` is the latest that all buckets have, and highest_cut that of any.
+/* Chooses the generation for a restore that names none. A generation's `cut` is the latest that all
+ * its buckets have, and highest_cut that of any.
  *
  * A store's newest generation is in service, and has no successor that is. Unless the archive has
  * exactly one such generation, nothing is chosen. The choice begins there and, without takes_all,

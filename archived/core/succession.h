@@ -1,9 +1,8 @@
-/* Chooses the *generation*, a store's folder in the archive, for a restore. Pure.
+/* Chooses the generation for a restore. Pure.
  *
  * A split (proto/split.h) continues a store in a new generation, the successor. Its buckets are
- * uploaded while they are built, but get no *cut*, a position where a restore can end, until they
- * are in service. So a cut in an object's name proves that the store has switched to the
- * successor. */
+ * uploaded while they are built, but get no cut until they are in service. So a cut in an object's
+ * name proves that the store has switched to the successor. */
 #pragma once
 
 #include <stddef.h>

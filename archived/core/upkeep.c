@@ -1,8 +1,5 @@
-/* The merge scheduler ("upkeep") keeps one bucket's archived objects few and small, and is the only
- * code that deletes one. It is a part of the planner (plan.c), and proposes steps without I/O. An
- * object holds the log entries in (after, last], perhaps none. Its rank is mainly the order of
- * writing, and its name may record a cut: a point where a restore can end. Compaction removes
- * content from the log's entries, so an older object may have more than the log.
+/* Keeps one bucket's archived objects few and small. No other part of the planner deletes one.
+ * Compaction removes content from the log's entries, so an older object may have more than the log.
  *
  * The first of these that has something to do goes next:
  *

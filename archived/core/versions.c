@@ -1,19 +1,10 @@
-/* Proves that erased content is gone from a storage that keeps old versions of deleted objects.
- *
- * The archive has one folder, GENERATION/BUCKET/, for each of the store's buckets; a restore begins
- * a new generation. An object holds a range of log entries, and is *clean* up to an entry if it has
- * nothing that the entries up to there erase. A *marker* is an object which records that all
- * objects of some listing were clean up to its `erased_idx`. A scan tries to show that all old
- * versions are clean up to scan->idx, and is only of use above proven_idx, which is proven already.
- *
- * A busy bucket leaves 17,000 old versions a day, so listing them all would cost more than the
- * uploads do. A scan therefore goes through the keys once, stops in front of the first old version
- * that may have erased content, and later resumes there. It skips what can't matter: the folders of
+/* A busy bucket leaves 17,000 old versions a day, so listing them all each time would cost more
+ * than the uploads do. A scan (versions.h) tries to show that all are clean up to scan->idx, and is
+ * only of use above proven_idx, which is proven already. It skips what can't matter: the folders of
  * other buckets, and the objects that begin after the erasures.
  *
- * An old version of this bucket is known to be clean by its name, or by a marker whose listing
- * included it. If it is clean only up to a lower marker, scan->idx falls to that marker. Nothing is
- * known of another generation, so each of its versions blocks the scan.
+ * If an old version of this bucket is clean only up to a lower marker, scan->idx falls to that
+ * marker. Nothing is known of another generation, so each of its versions blocks the scan.
  *
  * Invariants:
  * 1. scan->after only advances, and never passes a version that may have content which the entries

@@ -12,12 +12,10 @@
  * 1. Only deletions and rewrites run beside their own kind, and never for the same entries.
  * 2. An upload beside a listing knows all erasures that the listing does. A listing waits for no
  *    other upload, because with a slow storage there is always one.
- * 3. No step of the proof of erasures runs beside a listing.
+ * 3. No step of the proof of erasures (WORK_PROVE) runs beside a listing.
  *
- * That proof (WORK_PROVE) shows from a listing that erased content has left the archive. A step
- * knows the erasures up to its erased_idx, and concerns the log entries in (after, last]. A
- * *rewrite* compares, merges or replaces objects. step_is_due says whether a time has come, and
- * otherwise makes the planner wake by then. */
+ * A step knows the erasures up to its erased_idx. A *rewrite* compares, merges or replaces
+ * objects. */
 #include "archived/core/internal.h"
 
 #define PAUSES_PER_INTERVAL 5U

@@ -1,8 +1,7 @@
-/* Merges, seals and opens the records in which the archive keeps a cluster's membership list.
+/* A merge of membership records takes the record's nodes into the list so far, and replaces all
+ * other facts with the record's.
  *
- * A merge takes the record's nodes into the list so far (the roster), and replaces all other facts
- * with the record's. A sealed record has the envelope and the authentication tag of a log's object
- * (object.c), and opens only under the path for which it was sealed. */
+ * A sealed record opens only under the path for which it was sealed. */
 #include "archived/object/members.h"
 
 #include "archived/object/object.h"

@@ -1,17 +1,13 @@
-/* Writes and reads the archive's objects, each of which holds a range of one bucket's log entries.
+/* Seals and opens objects (object.h).
  *
- * An object consists of an envelope, a header, LZ4 blocks of entries, and an AES-256-GCM tag. The
- * cipher's secret is derived from the archive's key and the envelope's salt. The tag covers all
- * bytes and the object's name, so a corrupt or renamed object fails to open. With a configured key,
- * the header and the blocks are also encrypted.
+ * The cipher's secret is derived from the archive's key and the envelope's salt. Reading functions
+ * return NULL, or what is wrong.
  *
  * The name holds a hash of the uncompressed entries, whose CRCs are zeroed first. A reader checks
  * the tag before it unpacks anything, and at the last entry compares the size, the chains and, if
  * asked, the hash with those in the name.
  *
- * A *chain* is the value of the log's hash chain at an entry; the name has those at both ends of
- * the range. With a key, the name has MACs of the chains and the hash (archive_key_hide_*), so that
- * it can't confirm a guess at the content. Reading functions return NULL, or what is wrong. */
+ * With a key, the name has MACs of the chains and the hash (key.h). */
 #include "archived/object/object.h"
 
 #include <lz4.h>

@@ -1,18 +1,8 @@
-/* Carries out the steps that the planner (archived/core/plan.h) chooses for one bucket: it reads
- * the local log, sends requests to the storage, and reports each result to the planner.
+/* Carries out a planner's step: it reads the local log, sends requests to the storage, and reports
+ * each result. Other steps of the bucket can run while one waits without the lock.
  *
- * A worker holds the bucket's lock during a step, but releases it for each request to the storage
- * and while it paces its reads, so other steps of the bucket can run meanwhile. An upload reads
- * its entries first, then looks whether compaction has rewritten them, and is sent only if the
- * planner still wants it and this node still leads the bucket in the same term.
- *
- * The steps list, upload, compare, read back and delete objects. Others write or remove a *marker*,
- * an object which records that erased content has left the archive, or check whether the storage
- * keeps old versions. `news` is what the supervisor last said of the log, such as how far it is
- * committed. The *cache* is a local file that saves the listing across restarts. A *generation* is
- * one store's folder in the archive. An object's name has the log's hash chain at both ends, hidden
- * under the key, and STEP_LOCATE reads the local chain to compare with that. local_look tells the
- * planner which entries compaction has rewritten. */
+ * An upload reads its entries first, then looks whether compaction has rewritten them, and is sent
+ * only if the planner still wants it and this node still leads the bucket in the same term. */
 #include "archived/ship/bucket.h"
 
 #include <sys/random.h>

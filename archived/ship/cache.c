@@ -1,11 +1,7 @@
-/* Saves what archived knows of a bucket's local segments and of its objects in the archive, in one
- * file for each bucket, so that this knowledge survives a restart. The *generation* identifies the
- * store's folder in the archive, and changes with each restore.
- *
- * The file has a header and the two arrays as they are in memory. Its checksum also covers the
- * structs' sizes, CACHE_VERSION, the storage's endpoint and URL, and the generation. The file is
- * neither synced nor replaced atomically: if it is torn, or belongs to another archive, the
- * checksum fails and both arrays are read as empty. */
+/* The cache's file has a header, and the arrays of segments and objects as they are in memory. Its
+ * checksum also covers the structs' sizes, CACHE_VERSION, the storage's endpoint and URL, and the
+ * generation. The file is neither synced nor replaced atomically: if it is torn, or belongs to
+ * another archive, the checksum fails and both arrays are read as empty. */
 #include "archived/ship/cache.h"
 
 #include <fcntl.h>

@@ -1,8 +1,6 @@
-/* The main thread of archived beside a running node. It carries out the actions of the rounds
- * (archived/core/rounds.c), which are mostly requests to the supervisor for the buckets' commit
- * points, the store's position or the cluster's state. Its reports carry what the other threads
- * have found: the workers that upload, the peer reader that checks another node's object, the
- * recorder of the cluster's members, and the lookout for other generations.
+/* Carries out the main thread's actions (archived/core/rounds.h). Its reports carry what the other
+ * threads have found: the workers that upload, the peer reader that checks another node's object,
+ * the recorder of the cluster's members, and the lookout for other generations.
  *
  * The rounds share the dispatch, the workers' mailboxes, with the workers. So each call of the
  * rounds is made under the workers' lock, and no request is.
@@ -10,10 +8,7 @@
  * The process exits when a stop is complete, or the supervisor is lost. It asks for a restart if
  * daemon_stamp changes, because its sandbox was set up for the earlier state.
  *
- * SIGURG asks for a round at once, and the workers announce their results on wake_fd. A bucket's
- * `state` is above ARCHIVE_SHIPS if the archive has another history or key. *Damage* is an object
- * that reading back has found corrupt or missing. An empty node *probes* whether the archive has a
- * store. */
+ * A bucket's `state` is above ARCHIVE_SHIPS if the archive has another history or key. */
 #include "archived/ship/daemon.h"
 
 #include <poll.h>

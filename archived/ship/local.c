@@ -1,16 +1,14 @@
-/* Reads a bucket's committed entries from its segment files while bucketd writes to them, and
- * passes them to an object's writer. archived's workers call it for each step of the plan that
- * needs entries. It uses the reader that serves lagging replicas (bucketd/core/log/history.h).
+/* Passes a bucket's committed entries to an object's writer, with the reader that serves lagging
+ * replicas (bucketd/core/log/history.h).
  *
  * Compaction replaces segment files. Each segment has a stamp, derived from its header, which
  * changes then; local_look compares the stamps and tells the plan which entries were rewritten.
  *
  * local_read takes the entries in (step->after, step->last], as many as fit into bytes_max. If the
- * step has a cut, a position in the global order where a restore can end, it goes on to the last
- * entry at or below that position. Before an upload, it checks that each prepare of a two-phase
- * commit that compaction has emptied is settled by step->settled_by_idx, and sets lacks_parts
- * otherwise: a restore could then neither complete that transaction nor find its events. A
- * segment's `after` is the last entry before it. */
+ * step has a cut, it goes on to the last entry at or below that position. Before an upload, it
+ * checks that each prepare of a two-phase commit that compaction has emptied is settled by
+ * step->settled_by_idx, and sets lacks_parts otherwise: a restore could then neither complete that
+ * transaction nor find its events. A segment's `after` is the last entry before it. */
 #include "archived/ship/local.h"
 
 #include "bucketd/core/log/prepare.h"

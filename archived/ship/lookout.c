@@ -1,6 +1,6 @@
 /* Finds two kinds of generations beside the store's own:
  *
- * - A *leftover* remains after a split, an increase of the bucket count, has ended.
+ * - A *leftover* remains after a split has ended.
  * - A *later* one was begun by a restore. Its store may have been meant to replace this one, since
  *   a restore can't tell an idle single node from a lost one.
  *

@@ -1,5 +1,5 @@
-/* The *lookout* lists the archive for generations other than the store's own. A generation is one
- * store's folder there. Only one thread may call these functions. */
+/* The *lookout* lists the archive for generations other than the store's own. Only one thread may
+ * call these functions. */
 #pragma once
 
 #include "archived/storage/access.h"

@@ -1,6 +1,5 @@
-/* The thread that downloads a recent object of another node, the sample, to check that both nodes
- * use the same storage and key. archived/core/peer.c decides when to read, and what a result means.
- * If the sample is missing, the thread also lists its bucket, because a merge may have replaced it.
+/* Downloads another node's object when archived/core/peer.c says so. If it is missing, the thread
+ * also lists its bucket, because a merge may have replaced it.
  *
  * The first sample starts the thread, which never ends. One lock guards the check. It isn't held
  * during requests, so callers never wait for the storage. */

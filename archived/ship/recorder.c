@@ -1,5 +1,5 @@
-/* The thread that keeps the record of the cluster's members in the archive. The node that archives
- * bucket 0 passes it to recorder_tell; an empty record means that this isn't the node's task now.
+/* The node that archives bucket 0 passes the record of the members to recorder_tell. An empty
+ * record means that this isn't the node's task now.
  *
  * The thread writes the record whenever it changes, which includes a new leadership. It repeats
  * that hourly, which repairs a lost or corrupt object, and after each interval while it fails.

@@ -1,11 +1,9 @@
-/* The threads that archive the buckets which this node leads. Each takes a task from the dispatch
- * (archived/core/dispatch.c), reads the bucket's mailbox, carries out one step of its plan, such as
- * an upload, and files a report. If the report has changed, it wakes the main thread through
+/* Each worker takes a task from the dispatch, reads the bucket's mailbox, carries out one step of
+ * its plan, and files a report. If the report has changed, it wakes the main thread through
  * wake_fd. The threads never end, and share one rate limit for reading logs, archive.bytes_per_s.
  *
  * One lock guards the dispatch, and one each bucket. A thread that needs both takes the bucket's
- * first. bucket_io_work releases the bucket's lock while it waits for the storage, so several steps
- * of one bucket can overlap. */
+ * first. */
 #include "archived/ship/workers.h"
 
 #include <sys/eventfd.h>

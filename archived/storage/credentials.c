@@ -1,13 +1,9 @@
-/* Parses the credentials for an S3 archive, and schedules their renewal. They come from a file, or
- * are the temporary ones of a role. In a struct validity, renew_ms is when to fetch them again,
- * end_ms when they expire, and failed_ms when a renewal last failed, or 0.
+/* Credentials are parsed from AWS's INI file as editors and shells of any system write it: with any
+ * line ending, quotes, comments after a value, or `export`. A value must be printable ASCII, so
+ * none can break a header.
  *
- * The parser takes AWS's INI file as editors and shells of any system write it: with any line
- * ending, quotes, comments after a value, or `export`. A value must be printable ASCII, so none can
- * break a header.
- *
- * A file is read again every few seconds. A role's credentials are renewed long before their end,
- * so that their provider may be down for a while. */
+ * A role's credentials are renewed long before their end, so that their provider may be down for a
+ * while. */
 #include "archived/storage/credentials.h"
 
 #include <strings.h>

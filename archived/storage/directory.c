@@ -1,15 +1,14 @@
 /* Implements the archive's storage as files in a directory, where S3 isn't used. A key has the form
- * GENERATION/BUCKET/NAME, and its two folders are made and removed as needed. A *part* is the
- * temporary file of an upload.
+ * GENERATION/BUCKET/NAME, and its two folders are made and removed as needed.
  *
  * An upload writes KEY.part, syncs it, renames it and syncs the folder, so an object is durable and
  * complete or doesn't exist. A deletion is synced too, so that erased content can't come back after
- * a power cut. A writer's listing removes the parts that interrupted uploads have left, but not
- * those that this process is still writing.
+ * a power cut. The listing of a storage that `writes` removes the .part files that interrupted
+ * uploads have left, but not those that this process is still writing.
  *
- * A *writer* is a storage with `writes` set. A failure is ERR_AGAIN, which is worth a retry, if a
- * folder has vanished meanwhile, and otherwise ERR_IO. `get` returns ERR_NOTFOUND for a missing
- * file, and stops reading once it has more than bytes_max. */
+ * A failure is ERR_AGAIN, which is worth a retry, if a folder has vanished meanwhile, and otherwise
+ * ERR_IO. `get` returns ERR_NOTFOUND for a missing file, and stops reading once it has more than
+ * bytes_max. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -1,17 +1,13 @@
-/* Reads and writes GENERATION/members/, the folder in which the archive records a cluster's
- * membership list, so that a restore knows which nodes may still run the store. A generation is one
- * store's folder; one that a split has begun falls back on its predecessor's list until it has its
- * own. Each object has a whole list, and its rank is mainly a number in its name.
+/* Reads and writes the archive's membership lists (members.h). A generation that a split has begun
+ * falls back on its predecessor's list until it has its own.
  *
- * A writer reads the folder, and merges its own list into what it has read. Unless the highest
- * object already has the result, under the present key, it uploads the result with a higher rank.
- * Only then does it delete the lower objects of its listing.
+ * A writer uploads nothing if the highest object already has the merged list, under the present
+ * key. It deletes only the lower objects of its own listing.
  *
  * Invariants:
  * 1. An object that the writer could read is deleted only after one of higher rank has all its
- *    entries, or later versions of them. So a deposed leader with an outdated list can't make the
- *    folder forget a member, and the highest object always survives. One that is corrupt, cold or
- *    under an unknown key is deleted without having been merged.
+ *    entries, or later versions of them. So the highest object always survives. One that is
+ *    corrupt, cold or under an unknown key is deleted without having been merged.
  * 2. Two writers may leave two objects with different lists, so readers merge all objects. */
 #include "archived/storage/members.h"
 

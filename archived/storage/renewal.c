@@ -1,13 +1,9 @@
-/* Keeps the S3 credentials that all threads share up to date, by asking the role's provider or by
- * reading the file again. If a renewal fails, requests go on with the old credentials.
+/* Renews the S3 credentials by asking the role's provider, or by reading the file again. If a
+ * renewal fails, requests go on with the old credentials.
  *
  * The thread that finds a renewal due makes it, so an idle store asks nobody. It holds
  * access->renewing meanwhile. The other threads go on with the old credentials while those last,
- * and otherwise wait for that one result.
- *
- * validity_is_due says that a renewal is due: for a role 15 minutes before its credentials expire
- * (end_ms), or halfway if that is later, and for a file, which never expires, every 2 s. After a
- * failure (failed_ms) it says no for a pause of 0.5 to 30 s. */
+ * and otherwise wait for that one result. */
 #include "archived/storage/renewal.h"
 
 #include "archived/storage/provider.h"

@@ -1,9 +1,5 @@
-/* Decides whether a failed request to the archive's storage is repeated, and pauses before that.
- * Only a storage that is marked `is_patient` retries here, as those of the command-line tools do.
- *
- * Only ERR_AGAIN is repeated, with exponential backoff and jitter. Until some request of the
- * process has succeeded, the settings may be wrong, so a request gives up within seconds. From then
- * on it is retried for RETRY_MS_MAX, and a long wait is announced on stderr. */
+/* Pauses before a request is repeated (retry.h), and announces a long wait on stderr. Only a
+ * storage that is marked `is_patient` retries, as those of the command-line tools do. */
 #include "archived/storage/retry.h"
 
 #include <stdio.h>

@@ -1,8 +1,7 @@
-/* Gives the rest of archived one interface to the archive, whether that is a directory or S3. Each
- * request goes through storage->ops, and is repeated as retry.c decides; a repeated listing starts
- * afresh. The file also knows the archive's layout:
+/* Each request to the storage goes through storage->ops, and is repeated as retry.c decides; a
+ * repeated listing starts afresh. The archive's layout is:
  *
- * - GENERATION/ is one store's folder. A restore or a split begins a new generation.
+ * - GENERATION/ is one store's folder.
  * - GENERATION/NNNNN/ has the objects of one bucket.
  * - GENERATION/follows/OLDER is a marker which says that a split has made it from that
  *   predecessor. */

@@ -1,19 +1,15 @@
-/* The part that the command line's tasks on an archive share, such as restore and verify. A
- * generation is one store's folder in the archive, and an object holds a range of one bucket's log
- * entries. A task takes these steps, and each prints its failure to stderr:
+/* The command line's tasks on an archive share these steps:
  *
  * 1. archive_choose picks the generation: the named one, the only one, or among those that splits
  *    have made of one store.
- * 2. archive_list lists each bucket's objects. Their names alone show gaps, and the cut: the latest
- *    position in the global order that all buckets have.
+ * 2. archive_list lists each bucket's objects. Their names alone show gaps, and the latest cut that
+ *    all buckets have.
  * 3. archive_identify checks the keys, and reads the store's id and counts from one object's
  *    header.
  * 4. archive_fetch downloads and authenticates an object, and archive_next reads its entries.
  *
- * A split gives a running store more buckets, in a new generation that names its *predecessor*. If
- * a bucket has two histories, `--end` selects one by its *tip*, and the other's objects are then
- * OWNER_FOREIGN. ERR_COLD means that an object is in cold storage, and ERR_AGAIN that the storage
- * has failed for now. */
+ * If a bucket has two histories, `--end` selects one by its *tip*, and the other's objects are then
+ * OWNER_FOREIGN. */
 #include "archived/tools/archive.h"
 
 #include <inttypes.h>

@@ -1,6 +1,6 @@
-/* Reads one *generation*, a store's folder in the archive, for commands such as restore and verify.
- * A command calls archive_choose, archive_list and archive_identify, and can then fetch objects.
- * These three and archive_read_facts print the reason to stderr when they return false. */
+/* Reads one generation of the archive, for commands such as restore and verify. A command calls
+ * archive_choose, archive_list and archive_identify, and can then fetch objects. These three and
+ * archive_read_facts print the reason to stderr when they return false. */
 #pragma once
 
 #include "archived/core/succession.h"

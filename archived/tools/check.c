@@ -3,13 +3,7 @@
  * It reports an object that is corrupt or missing, a gap in a bucket's entries, a bucket with two
  * histories, one that ends long before the others, and an unreadable list of members. A leader may
  * merge objects meanwhile, so a missing one is a problem only if a new listing still has it. A
- * failure of the storage proves nothing about the archive, and exits with EXIT_NOT_RUN.
- *
- * A *generation* is the archive's folder for a store since its creation or last restore. An object
- * holds a range of one bucket's log entries, and its name has the log's hash chain at both ends,
- * its *boundaries*. Objects whose boundaries don't lie on one chain come from two histories, a
- * *fork*. A *cut* is a position in the global order of events up to which the buckets can be
- * restored consistently. */
+ * failure of the storage proves nothing about the archive, and exits with EXIT_NOT_RUN. */
 #include <jansson.h>
 #include <unistd.h>
 

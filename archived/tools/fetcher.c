@@ -1,7 +1,5 @@
-/* Downloads objects ahead of their readers in a pool of threads. Each reader gets its objects in
- * the order in which it has queued them. All queues together stay within FETCH_AHEAD_BYTES_MAX and
- * FETCH_AHEAD_OBJECTS_MAX, except that an empty queue always takes one, so no reader waits for
- * another.
+/* All queues together stay within FETCH_AHEAD_BYTES_MAX and FETCH_AHEAD_OBJECTS_MAX, apart from the
+ * one object that an empty queue always takes.
  *
  * The threads take objects from one list, in the order in which any reader has added them. A thread
  * is started when an object would otherwise wait, so a small archive needs few connections.

@@ -1,9 +1,5 @@
-/* Detects forks in an archive for the restore and its checks, and selects one history for `--end`.
- * A bucket has a fork if two stores have written to its folder. An object holds the entries in
- * (after, last], and its name has the log's hash chain at both boundaries, hidden under the
- * object's key. There is a fork if two boundaries with the same entry and key have different chains
- * (forks_show_in_names), or if the entries that are read miss a boundary's chain
- * (boundaries_match).
+/* Detects forks (forks.h) by the names (forks_show_in_names) or while entries are read
+ * (boundaries_match), and selects one history for `--end`.
  *
  * Selecting walks back from the tip, the end of the history. At first all objects of the bucket are
  * foreign, so a restore would ignore them. Then, with the tip as the current point:

@@ -1,15 +1,6 @@
-/* Records from which archived objects a restore has built a bucket's log, so that a resumed restore
- * gives what a fresh one would. The log's hash chain can't show that, because an erasure changes
- * the content of entries and keeps their chain. Each record also has the entries' *provenance*:
- * what the finished restore must know of them, such as their data format.
- *
- * Before entries are written, a record notes their range and a fingerprint of the objects that the
- * listing offers for them. The next run computes each fingerprint again, and keeps the log only up
- * to the first record that differs or is torn. The file is never synced, since a lost record only
- * costs a download.
- *
- * The journal is an array of records, in the order of their entries. A record holds for the entries
- * from its `after` up to its `last`, or up to the next record if that begins earlier. */
+/* The journal is an array of records, in the order of their entries. A record holds for the entries
+ * from its `after` up to its `last`, or up to the next record if that begins earlier. It also has
+ * their *provenance*: what the finished restore must know of them, such as their data format. */
 #include "archived/tools/journal.h"
 
 #include <xxhash.h>

@@ -1,8 +1,7 @@
-/* Writes one bucket's entries, which a restore has downloaded from the archive, as the sealed
- * segments of a backup. A segment grows in REWRITE_DIR, and is renamed into segments/ once it is
- * sealed and synced. Each entry's hash chain must agree with the *boundaries*, the chains in the
- * names of the archive's objects; otherwise it is of another history, which is ERR_EXISTS. The
- * caller says up to which entry, valid_idx, an earlier run's log still matches the archive.
+/* A restored segment grows in REWRITE_DIR, and is renamed into segments/ once it is sealed and
+ * synced. An entry whose hash chain disagrees with a boundary is of another history, which is
+ * ERR_EXISTS. The caller says up to which entry, valid_idx, an earlier run's log still matches the
+ * archive.
  *
  * To resume, nothing that an earlier run has left is trusted:
  *

@@ -1,8 +1,6 @@
-/* Rebuilds one bucket's log on the local disk from its archived objects, for a restore. A journal
- * records where the entries came from, so an interrupted run resumes. An object holds a range of
- * entries; where objects overlap, rank decides, which is mainly the order of writing. The result is
- * ERR_CORRUPT if no intact object has the next entry, and ERR_EXISTS if the objects are of two
- * histories. With ERR_OK and ERR_CORRUPT, the log is sealed and intact up to its end.
+/* Rebuilds one bucket's log on the local disk (rebuild.h). The result is ERR_CORRUPT if no intact
+ * object has the next entry, and ERR_EXISTS if the objects are of two histories. With ERR_OK and
+ * ERR_CORRUPT, the log is sealed and intact up to its end.
  *
  * The log is a row of pieces: a piece is a range of entries for which one object has the highest
  * rank. For each piece:
@@ -16,11 +14,7 @@
  *    choose_content.
  *
  * Invariants: the journal has a record for an entry before the log has the entry. The queue has the
- * objects of the pieces from the log's end up to ahead_idx, in order.
- *
- * To *empty* an event, or the prepare of a two-phase commit, is to remove its content but keep its
- * hash chain. *Provenance* is what the journal notes of a range for the restore's warnings, such as
- * that it came from an older copy. */
+ * objects of the pieces from the log's end up to ahead_idx, in order. */
 #include "archived/tools/rebuild.h"
 
 #include "bucketd/core/log/event.h"

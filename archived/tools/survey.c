@@ -1,12 +1,11 @@
 /* Tells `sierradb archive restore` who may still run the store in an archive: which members it
  * records, and whether somebody writes to it. supervisor/backup/members.c judges the result.
  *
- * A *generation* is the archive's folder for a store since its creation or last restore. For each
- * one that is surveyed, a record has its members, the age of its newest object, and a hash of all
- * names, which changes when somebody writes. The survey begins at the generation that has the list
- * of members for the requested one, or for the newest. With `with_later`, it covers all later ones
- * too, and then the earlier ones, since a drill's generation may be newer than that of the running
- * store. The records go back to the command through the descriptor of stdin. */
+ * For each generation that is surveyed, a record has its members, the age of its newest object, and
+ * a hash of all names, which changes when somebody writes. The survey begins at the generation that
+ * has the list of members for the requested one, or for the newest. With `with_later`, it covers
+ * all later ones too, and then the earlier ones, since a drill's generation may be newer than that
+ * of the running store. The records go back to the command through the descriptor of stdin. */
 #include <unistd.h>
 #include <xxhash.h>
 

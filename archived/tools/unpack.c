@@ -1,10 +1,10 @@
 /* The first half of `sierradb restore URL`: turns an archive into an ordinary backup in task->dir,
  * which the supervisor's restore then cuts and installs.
  *
- * 1. It chooses the generation (the store's folder), and refuses a bucket with two histories, or
- *    with a gap unless --truncate names it.
- * 2. It finds the cut: the latest position in the global order that all buckets have. Without
- *    --until or --all, it refuses to drop events that lie far beyond that.
+ * 1. It chooses the generation, and refuses a bucket with two histories, or with a gap unless
+ *    --truncate names it.
+ * 2. It finds the latest cut that all buckets have. Without --until or --all, it refuses to drop
+ *    events that lie far beyond that.
  * 3. THREADS threads rebuild the logs (rebuild.c). Each log gets all its entries, because settling
  *    a transaction at the cut may need later ones. If a log is truncated, its later objects are
  *    searched for the deletions that this undoes.
