@@ -1,5 +1,5 @@
-/* Runs the rounds of a join (joiner.h). A round blocks, so it runs in libuv's thread pool, one at a
- * time. The loop's thread touches the joiner only between two rounds. */
+/* An attempt to join blocks, so it runs in libuv's thread pool, one at a time. The loop's thread
+ * touches the joiner only between two attempts. */
 #include "netd/joiner.h"
 
 #include <stdlib.h>

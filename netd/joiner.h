@@ -1,6 +1,6 @@
 /* The *joiner* runs in the netd of an empty node that waits to join a cluster. It asks for
- * admission in *rounds* (netd/peers/join.h), and sends the supervisor each round's join_reply,
- * until one is final. The supervisor then starts the node again, or ends it.
+ * admission again and again (netd/peers/join.h), and sends the supervisor each join_reply, until
+ * one is final. The supervisor then starts the node again, or ends it.
  *
  * Meanwhile netd's core runs as that of a single node without data, so that clients get a temporary
  * error, and the cluster port belongs to netd/peers/waiting.h. */

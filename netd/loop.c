@@ -1,7 +1,7 @@
-/* Runs netd's core, which does no I/O itself, in a libuv loop. A timer calls netd_tick. At the end
- * of each loop iteration ("turn"), netd_end_turn sends what has accumulated, and says how long the
- * loop may sleep. While the router delays a frame of appends to gather more, the loop spins instead
- * of sleeping. Once a second, freed heap memory may be returned to the system. */
+/* At the end of each iteration of the libuv loop, netd_end_turn sends what has accumulated, and
+ * says how long the loop may sleep. While the router delays a frame of appends to gather more, the
+ * loop spins instead of sleeping. Once a second, freed heap memory may be returned to the
+ * system. */
 #include "netd/loop.h"
 
 #include <malloc.h>

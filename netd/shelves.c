@@ -1,7 +1,6 @@
-/* Maps the read caches ("shelves") of this node's buckets read-only, and gives them to the router.
- * Each is shared memory that a bucketd writes. netd inherits them as consecutive descriptors from
- * `fd` on, in the order of bucket.ids, or of all buckets. If one can't be mapped, that bucket's
- * reads go to its process. */
+/* Maps the read caches of this node's buckets read-only, and gives them to the router. netd
+ * inherits them as consecutive descriptors from `fd` on, in the order of bucket.ids, or of all
+ * buckets. If one can't be mapped, that bucket's reads go to its process. */
 #include "netd/loop.h"
 #include "proto/shelf_map.h"
 

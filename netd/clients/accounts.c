@@ -1,12 +1,10 @@
-/* Puts a set of users in force for netd's client connections, and logs refused logins and commands.
- * The users come from network.users_file (accounts_file.c reads it). Without that file there is
- * only `default`, with network.password or none. The operator is the node's own user, which no file
- * can lock out.
+/* Puts a set of users in force, and logs refused logins and commands. Without network.users_file
+ * there is only `default`, with network.password or none. The operator is the node's own user,
+ * which no file can lock out.
  *
- * When the users change, each connection is compared with the new user of the same name. If that
- * user keeps all permissions and the password of the connection's login (account_mark), the
- * connection goes on under it. Otherwise the connection takes no further command, and ends. No
- * running command is thus ever checked a second time. */
+ * When the users change, each connection is compared with the new user of the same name. If it has
+ * lost a permission or its login's password (account_mark), it takes no further command. No running
+ * command is thus ever checked a second time. */
 #include "netd/clients/accounts.h"
 
 #include <stdio.h>

@@ -1,9 +1,4 @@
-/* Bounds the memory that all clients together hold in incomplete commands, in transactions before
- * their EXEC, and in watched streams. An "arrival" is one client's share, and is large above
- * ARRIVAL_SMALL_BYTES. Small ones always go on. Once the total reaches ARRIVALS_BYTES_MAX,
- * arrivals_admit refuses to read from large ones, except for one "privileged" client, until
- * arrivals_next resumes them in order. arrivals_silent finds a client that holds memory and sends
- * nothing while others wait. Watches can't be taken back, so they have a lower limit.
+/* Bounds the clients' memory (arrivals.h). An arrival is large above ARRIVAL_SMALL_BYTES.
  *
  * Invariants:
  * - `bytes` is the sum of all clients' held bytes and watched bytes.

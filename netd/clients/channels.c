@@ -1,7 +1,6 @@
-/* Keeps the Pub/Sub channels and glob patterns that a connection has subscribed to, for the
- * emulation of Redis Sentinel. They lie in one buffer, in the order of subscription. Each entry is
- * a byte for its kind, a byte for its length, and its text. There are at most CHANNELS_MAX entries,
- * so lookups are linear. No entry is there twice. */
+/* A connection's channels and patterns lie in one buffer, in the order of subscription. Each entry
+ * is a byte for its kind, a byte for its length, and its text. There are at most CHANNELS_MAX
+ * entries, so lookups are linear. No entry is there twice. */
 #include "netd/clients/channels.h"
 
 #include <string.h>

@@ -1,11 +1,10 @@
 /* Polls one client's socket in netd's libuv loop, reads from it, and closes it. Events and input go
  * to the core's struct client, which does no I/O itself.
  *
- * If the node has a certificate, a connection is first "opened" (opening.c): its first byte tells
- * whether it speaks TLS, and any handshake is completed. Nothing is parsed before. Each readable
- * event then makes one read into the client's input. Closing takes two steps: the socket closes at
- * once, and the client is freed in libuv's callback, after the loop iteration that may still use
- * it. */
+ * If the node has a certificate, opening.c runs first, and nothing is parsed until it is done. Each
+ * readable event then makes one read into the client's input. Closing takes two steps: the socket
+ * closes at once, and the client is freed in libuv's callback, after the loop iteration that may
+ * still use it. */
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>

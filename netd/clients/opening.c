@@ -1,6 +1,5 @@
-/* Finds out whether a new client speaks TLS, on a node that has a certificate, and runs the
- * handshake. connection.c calls opening_go_on whenever the socket is readable, until it returns
- * ERR_OK (commands may follow) or ERR_PROTOCOL (close the connection) instead of ERR_AGAIN.
+/* connection.c calls opening_go_on whenever the socket is readable, until it returns ERR_OK
+ * (commands may follow) or ERR_PROTOCOL (close the connection) instead of ERR_AGAIN.
  *
  * 1. The first byte is peeked at. Unless it begins a TLS handshake, the connection is plain, and
  *    network.tls_only decides whether its commands will be refused.

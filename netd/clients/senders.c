@@ -1,6 +1,4 @@
-/* Writes the pending output of many clients to their non-blocking sockets, with several threads,
- * because sending takes most of netd's time. senders_send returns when each socket has taken what
- * it can, so no helper runs beside netd's other work.
+/* Writes the pending output of many clients to their non-blocking sockets, with several threads.
  *
  * netd's thread publishes the list by setting `left`, wakes some helpers, and takes part itself.
  * Each thread claims the next output by decrementing `left`. No output is thus sent twice, and a

@@ -1,7 +1,6 @@
-/* Implements struct clients_io, the table of functions through which netd's client handling reaches
- * the outside, with real TCP sockets. It also reports the faults that keep clients out: a bad users
- * file or certificate, and a lack of connections. Each tick checks whether the certificate or the
- * users file has changed. */
+/* Implements io.h with real TCP sockets. It also reports the faults that keep clients out: a bad
+ * users file or certificate, and a lack of connections. Each tick checks whether the certificate or
+ * the users file has changed. */
 #include "netd/clients/sockets.h"
 
 #include <stdio.h>

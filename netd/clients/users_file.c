@@ -1,5 +1,4 @@
-/* Reads and parses network.users_file, for netd and for --check-config. ERR_AGAIN means that
- * opening the file may work later, and ERR_CONFIG that it is unusable.
+/* ERR_AGAIN means that opening the users file may work later, and ERR_CONFIG that it is unusable.
  *
  * The file must be regular, of bounded size, and not open to other users, and all of that is
  * checked on the open descriptor. A file whose size changes during the read is refused as being

@@ -1,6 +1,5 @@
-/* Keeps the streams that a connection has named in WATCH, each with its state at that time, for a
- * later EXEC. They lie in a hash table, and in a list in the order of their first WATCH. Their
- * memory is charged to `arrivals`, the budget that all clients share.
+/* A connection's watched streams lie in a hash table, and in a list in the order of their first
+ * WATCH. Each has its state at that time, for a later EXEC.
  *
  * The streams of a failed WATCH are noted as "missed". Such a WATCH may have named any number of
  * streams, and may have failed for lack of memory. Only a Bloom filter of bounded size therefore

@@ -1,13 +1,10 @@
-/* Measures the cluster's traffic and its named readers, for monitoring.
- *
- * Every PERIOD_MS, a node turns the growth of its counters into rates per 1,000 seconds, and
+/* Every PERIOD_MS, a node turns the growth of its counters into rates per 1,000 seconds, and
  * gossips them with its table of readers. A report adds the rates of all live nodes, takes the
  * worst p99, and keeps each reader's latest read. The table is bounded, and drops the reader that
  * was seen longest ago.
  *
- * A *named reader* is a client that gives its reads in the global order a name, with the option
- * READER. Its record has its checkpoint and the time of its last read. now_ms is the event loop's
- * time, and time_ms is Unix time. */
+ * A *named reader* is a client that reads in the global order with the option READER. now_ms is the
+ * event loop's time, and time_ms is Unix time. */
 #include "netd/cluster/activity.h"
 
 #include "proto/groups.h"

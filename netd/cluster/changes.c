@@ -1,5 +1,5 @@
-/* Makes all changes of the membership list (the roster): for a node that joins or moves, an
- * operator's command, this node's zone, the bootstrap of a new store, and another node's list.
+/* Makes all changes of the membership list: for a node that joins or moves, an operator's command,
+ * this node's zone, the bootstrap of a new store, and another node's list.
  *
  * No consensus is needed. A change gives one node's entry a new version, and `publish` passes the
  * list to the supervisor, which stores it, and to the other nodes, which merge it entry by entry. A
@@ -7,12 +7,8 @@
  * program that is too old for one. A node changes its own entry only after another node has
  * confirmed its list, so that it can't undo what happened while it was unreachable.
  *
- * An entry has a node's address, its zone, and whether it is removed. An *even* list asks for equal
- * numbers of replicas and leaders on all nodes. Zones and even lists each need a newer *data
- * format*, which older programs refuse; formats_ask raises it. Functions explain a refusal in
- * `why`, so an empty `why` mostly means success. Of a peer's `info`, `knows` is the newest format
- * that its program reads, `boot` is 0 if it was never reached, and `has_told` says that its gossip
- * has arrived. */
+ * Zones and `even` lists, which ask for equal shares on all nodes, each need a newer data format.
+ * Functions explain a refusal in `why`, so an empty `why` mostly means success. */
 #include "common/address.h"
 #include "common/data_format.h"
 #include "netd/cluster/internal.h"

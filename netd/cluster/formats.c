@@ -1,6 +1,4 @@
-/* Raises the data format across the cluster before anything is stored that needs it. The format is
- * a number, and a program refuses a data directory with a higher one than it *knows*. So it rises
- * only on demand, and an upgrade alone never prevents a downgrade.
+/* Raises the data format across the cluster, only on demand (formats.h):
  *
  * 1. A command asks for a format. It is refused if some node's program doesn't know that format, or
  *    if some node hasn't been heard since this one started.
@@ -9,10 +7,7 @@
  * 3. The format is *ready* when this node and all live nodes have written it. The command waits
  *    until then, and is refused after wait_ms_max.
  *
- * The formats `own` and `ready` only rise, and `ready` never exceeds `own`.
- *
- * A peer whose `boot` is 0 hasn't been heard since this node started. *News* tells the event loop
- * that waiting commands should try again. */
+ * The formats `own` and `ready` only rise, and `ready` never exceeds `own`. */
 #include "netd/cluster/formats.h"
 
 #include "common/data_format.h"

@@ -1,19 +1,14 @@
 /* Drives replicas towards their target placement, once the cluster has a membership list.
  *
- * Each node computes the *wanted* nodes of every bucket from the list and the nodes' ranks, and
- * learns the present *holders* from gossip. It then does three things:
+ * Each node computes the wanted nodes of every bucket from the list and the nodes' ranks (ranks.h),
+ * and learns the present holders from gossip. It then does three things:
  * 1. It tells each local bucket its wanted nodes. The bucket's leader adds and removes the replicas
  *    (docs/internals/replication.md).
  * 2. It tells the router where each bucket can be reached.
  * 3. Every HOLD_MS, it asks each wanted node that lacks a bucket led here to start a replica.
  *
  * One local leader at a time *feeds* its learners, so the limit on the copying speed holds for the
- * whole node. Nothing here is stored: all of it follows again from the list and the gossip.
- *
- * A node's *rank* says whether it may get replicas, or is removed or silent for too long. A
- * *learner* is a new replica that is still copying the log, and doesn't vote yet. A *hold* is the
- * request of step 3. A local replica is `placed` if this node holds it, `linked` while its process
- * is connected, and `known` once that has reported its state, which is in `last`. */
+ * whole node. Nothing here is stored: all of it follows again from the list and the gossip. */
 #include <stdlib.h>
 
 #include "common/assert.h"

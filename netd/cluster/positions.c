@@ -1,8 +1,5 @@
-/* Decides when this netd begins to give events positions in the global order.
- *
- * Positions need DATA_FORMAT_ORDER, which prevents a downgrade. So this file raises the format only
- * for a new store, which it recognises by a *round of heads*: all buckets are asked, and are empty.
- * The state only advances:
+/* Decides when this netd begins to give events positions (positions.h). It recognises a new store
+ * by asking all buckets for their last positions, the *heads*. The state only advances:
  *
  *   UNDECIDED  becomes RAISING if the store is new, and OFF if it has events or an older node.
  *   OFF        becomes RAISING when something else has raised this node's format.
@@ -11,9 +8,8 @@
  * Appends are held back in UNDECIDED and RAISING, so that a new store's first event has a position,
  * but a wait ends after HOLD_MS_MAX.
  *
- * A *head* is the position of a bucket's last event. `had_log` says that this node's disk wasn't
- * empty when netd started; such a node looks for a new store only when an append comes. *News*
- * tells the event loop that held appends should try again. */
+ * `had_log` says that this node's disk wasn't empty when netd started; such a node looks for a new
+ * store only when an append comes. */
 #include "netd/cluster/positions.h"
 
 #include "common/data_format.h"

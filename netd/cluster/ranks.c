@@ -1,9 +1,6 @@
-/* Ranks the nodes for placement, so that one that stays silent loses its replicas to others.
- *
- * A node's silence is counted only while this node runs and hears a majority, so neither a pause
- * nor a partition of its own makes it replace others. Nodes gossip their counts and take the
- * highest, but never more than has passed since they heard that node themselves. A node is
- * RANK_SILENT from silent_ms_max on, until a session with it begins. */
+/* A node's silence is counted only while this node runs and hears a majority, so neither a pause
+ * nor a partition of its own makes it replace others. A node is RANK_SILENT from silent_ms_max on,
+ * until a session with it begins. */
 #include "netd/cluster/ranks.h"
 
 #include "proto/messages.h"

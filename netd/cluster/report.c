@@ -1,14 +1,9 @@
 /* Builds this node's gossip, and its picture of the whole cluster.
  *
- * The gossip has the node's health and the state of each local replica. The *view* (view.h)
- * combines the same facts with the last gossip of every other node. It is built anew for each use,
- * and asks nobody, so it is available during a partition but may be stale. The report for `sierradb
- * cluster status`, the metrics and the census for failover all derive from it.
- *
- * A local replica is `placed` if this node holds it, `linked` while its process is connected, and
- * `known` once that has reported its state, which is in `last`. A cluster is *listed* once it has a
- * membership list; until then the configuration gives the placement. The *census* counts the nodes
- * and leaders that this node hears, to tell whether it is cut off. */
+ * The gossip has the node's health and the state of each local replica. The view (view.h) combines
+ * the same facts with the last gossip of every other node. It is built anew for each use, and asks
+ * nobody, so it is available during a partition but may be stale. The report for `sierradb cluster
+ * status`, the metrics and the census for failover all derive from it. */
 #include "common/crc32c.h"
 #include "common/retention.h"
 #include "netd/cluster/internal.h"

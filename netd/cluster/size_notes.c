@@ -1,6 +1,4 @@
-/* Writes the advice of `sierradb cluster status` on the number and the spread of buckets.
- *
- * A cluster of three or more nodes has too few buckets if some node can lead none. It has too many
+/* A cluster of three or more nodes has too few buckets if some node can lead none. It has too many
  * above BUCKETS_PER_NODE_MAX for each node. Shares are uneven if two nodes differ by more than one
  * replica or leader. Each note names its remedy, and none changes the cluster's state. */
 #include "netd/cluster/size_notes.h"

@@ -1,8 +1,6 @@
-/* Spreads what bucket 0 (SPLIT_BUCKET) has committed about a split, which replaces the store's
- * buckets (parents) by more of them (children). The *plan* names the children's nodes, and its
- * *revision* rises when it is cancelled, switched or replaced. The *step* is a counter that only
- * rises, and fences the parents against writes while it is odd. split.words has each node's last
- * gossip about both, and about its progress.
+/* Spreads what bucket 0 (SPLIT_BUCKET) has committed about a split. A plan's *revision* rises when
+ * it is cancelled, switched or replaced. split.words has each node's last gossip about the plan,
+ * the step and its progress.
  *
  * A plan comes from the local replica of SPLIT_BUCKET or by gossip. netd offers it to the
  * supervisor, and counts it as stored when that returns it. Gossip carries the plan itself only

@@ -1,11 +1,10 @@
-/* Serves `sierradb cluster buckets`, which splits the store's buckets (the parents) into more of
- * them (the children). Any node's netd does that, for one request at a time:
+/* Any node's netd serves `sierradb cluster buckets`, for one request at a time:
  *
  * 1. It checks the count, the members, their archive settings and their free disk space. The last
- *    two are in each node's *note*. It waits for that of a node whose netd has just started.
+ *    two are in each node's gossiped note. It waits for that of a node whose netd has just started.
  * 2. It begins the cluster's membership list, and raises the data format. Both prevent a downgrade,
  *    so they follow all checks. Until the nodes have raised theirs, each tick repeats the request.
- * 3. It has bucket 0 commit the plan, which names each child's nodes, and then answers.
+ * 3. It has bucket 0 commit the plan, and then answers.
  *
  * --cancel has bucket 0 commit the end of the open plan instead. A request for the count of a plan
  * that is open or has succeeded is granted at once, so that the command can be repeated. */

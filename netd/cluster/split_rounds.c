@@ -1,12 +1,10 @@
-/* The coordinator of a split, and what the operator is told of it. A split builds more buckets
- * (children) from the present ones. A child's replicas are *staged* until the switch, and the first
- * of them, its *divider*, copies the old bucket's entries.
+/* The coordinator of a split, and what the operator is told of it.
  *
  * Each node tallies the gossip of all nodes, but only the one that leads SPLIT_BUCKET acts on it.
- * When every staged replica is ready, it begins a *round*: it raises the *step*, a counter that
- * fences the old buckets against writes while it is odd. It switches when every divider has copied
- * all entries up to that fence (closed_step). Otherwise it lifts the fence after ROUND_MS, and the
- * pause before the next round doubles. It cancels a plan that can't succeed.
+ * When every staged replica is ready, it begins a round: it raises the step, which fences the
+ * parents. It switches when every divider has copied all entries up to that fence (closed_step).
+ * Otherwise it lifts the fence after ROUND_MS, and the pause before the next round doubles. It
+ * cancels a plan that can't succeed.
  *
  * The bucket checks each change against its log, so a coordinator with old news does no harm. */
 #include <inttypes.h>

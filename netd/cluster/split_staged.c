@@ -1,6 +1,4 @@
-/* Connects this node's *staged* replicas with the rest of the cluster. They belong to the new
- * buckets (children) of a split, and serve no clients until the switch. One replica of each child,
- * its *divider*, copies the entries of the old bucket (its parent). A local process has a *slot*:
+/* Connects this node's staged replicas with the rest of the cluster. A local process's `slot` is
  * the bucket count plus its child's number.
  *
  * The replicas' Raft messages travel between nodes with an address that names the plan and the

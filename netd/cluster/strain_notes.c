@@ -1,6 +1,6 @@
 /* Writes the notes of `sierradb cluster status` on strain: slow disks, overload, and merges and
- * trims by age that are behind. All facts come from the cluster's view. Only live nodes get notes,
- * and a note never changes the cluster's state. */
+ * trims by age that are behind. Only live nodes get notes, and a note never changes the cluster's
+ * state. */
 #include "netd/cluster/strain_notes.h"
 
 #include "netd/cluster/overloads.h"

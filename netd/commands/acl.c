@@ -1,8 +1,6 @@
 /* Handles ACL, which here only inspects users: WHOAMI, CAT, USERS, LIST and DRYRUN. Users are
  * defined in network.users_file alone, so the subcommands that would change them are refused with
- * that advice. DRYRUN calls the same checks as a real command, and runs nothing.
- *
- * An *act* is a command or subcommand that a user's rules can allow or deny. */
+ * that advice. DRYRUN calls the same checks as a real command, and runs nothing. */
 #include "netd/clients/accounts.h"
 #include "netd/commands/command.h"
 #include "netd/commands/needs.h"

@@ -1,6 +1,5 @@
-/* Expands commands.def into the table of *acts*: the commands and subcommands that a user's rules
- * can allow or deny. An act's index is its bit in a user's permissions. The commands come first, so
- * a command has the same index here as in `commands`. */
+/* Expands commands.def into the table of acts (netd/users/acts.h). The commands come first, so a
+ * command has the same index here as in `commands`. */
 #include "netd/commands/act_table.h"
 
 enum {

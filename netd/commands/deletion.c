@@ -10,9 +10,7 @@
  * A command with several streams isn't atomic, and its error says so. EERASE is *bounded* by
  * versions, and its event id follows from its arguments, so a repeat is a duplicate.
  *
- * A *lookup* is one request to a bucket, and keeps its reply. EERASE replies with a *receipt*, a
- * number that the client later compares with EERASED's to learn that the content has left the
- * disks.
+ * EERASE replies with a receipt (erased.c).
  *
  * Of an ask's flags, ACKED spares what a consumer group still needs, ACKNOWLEDGES takes only events
  * that are pending in the group, DEQUEUES moves the stream's start past its leading erased events,

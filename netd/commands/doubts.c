@@ -1,7 +1,6 @@
-/* Logs warnings about *doubts*: arguments that are valid, but probably not what the client means. A
- * doubt never changes the reply. Each kind is logged once in a process's life, so a client can't
- * flood the log. A key or filter that matches nothing is logged once for each distinct argument,
- * until a small table of their hashes is full. */
+/* Logs each kind of doubt once in a process's life, so a client can't flood the log. A key or
+ * filter that matches nothing is logged once for each distinct argument, until a small table of
+ * their hashes is full. */
 #include "netd/commands/doubts.h"
 
 #include "common/json_quote.h"

@@ -1,15 +1,14 @@
-/* Handles the searches for events (EFIND), streams (ESTREAMS) and event types (ENAMES; the code
- * calls a type a *name*).
+/* Handles the searches for events (EFIND), streams (ESTREAMS) and event types (ENAMES).
  *
  * Each call asks every bucket that isn't done for one page, which the bucket finds by searching its
  * own log backwards. The pages of events or streams are merged by time, newest first, and those of
  * event types are added up. The merge stops where some bucket hasn't searched that far back yet.
- * The reply's cursor has each bucket's place after the last event that was taken, so netd keeps no
- * state between calls. The buckets apply the user's read permissions.
+ * The reply's cursor (args/find.h) says where each bucket goes on, so netd keeps no state between
+ * calls. The buckets apply the user's read permissions.
  *
- * A *place* is a partition and a sequence, `need`, before which the bucket's search goes on; a
- * `need` of 0 means that the bucket is done. A page's `left` is the share still to search, in
- * thousandths, and `reached_ms` the time back to which it has searched. */
+ * A bucket's search goes on before the sequence `need`, and is done if that is 0. A page's `left`
+ * is the share still to search, in thousandths, and `reached_ms` the time back to which it has
+ * searched. */
 #include <stdlib.h>
 
 #include "common/assert.h"

@@ -1,7 +1,5 @@
-/* Finds valid commands that most likely don't do what their client means: a WATCH or an EUNLESS (a
- * transaction's condition) on another partition key than the append's, an append to a watched
- * stream outside MULTI, or a stream of EMAPPEND whose name looks like an option. A finding is only
- * logged as a warning, called a *doubt*; the command runs as usual.
+/* Finds a WATCH or an EUNLESS on another partition key than the append's, an append to a watched
+ * stream outside MULTI, and a stream of EMAPPEND whose name looks like an option.
  *
  * A client makes its mistakes in every transaction, and at its beginning as much as anywhere. So
  * only the first few events, watches and conditions are compared, which bounds the cost. */

@@ -1,13 +1,9 @@
-/* Checks the permissions that a command needs beyond its own and those of its keys.
- *
- * Some commands do what another command does, or show more than their keys. Without these checks, a
- * user could use them to get around a rule. Each NEEDS row of commands.def names one function here.
- * A check first asks what is cheap, and parses the arguments only if the user lacks something that
- * they may need. A refusal writes its reason, or the missing command, to `denied`.
+/* Some commands do what another command does, or show more than their keys. Without the checks in
+ * this file, a user could use them to get around a rule. A check first asks what is cheap, and
+ * parses the arguments only if the user lacks something that they may need.
  *
  * needs_ask_deletion also applies deletion.streams, the setting that lists the streams from which
- * events may be deleted. $all, $ce-, $et- and $tag- are keys that read across streams: all events,
- * or those of a category, an event type or a tag. */
+ * events may be deleted. */
 #include "netd/commands/needs.h"
 
 #include "common/assert.h"

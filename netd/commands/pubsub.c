@@ -1,9 +1,8 @@
-/* Handles SUBSCRIBE, PSUBSCRIBE, UNSUBSCRIBE and PUNSUBSCRIBE, as far as Sentinel clients need
- * them.
+/* Handles SUBSCRIBE, PSUBSCRIBE, UNSUBSCRIBE and PUNSUBSCRIBE.
  *
- * Only the node publishes. The clients' port accepts only channels that look like Sentinel's, and
- * answers others as an unknown command. A command subscribes to all its channels or to none.
- * Messages aren't stored, and a client without room for pushes misses them. */
+ * The clients' port accepts only channels that look like Sentinel's, and answers others as an
+ * unknown command. A command subscribes to all its channels or to none. Messages aren't stored, and
+ * a client without room for pushes misses them. */
 #include "netd/commands/pubsub.h"
 
 #include "netd/commands/command.h"

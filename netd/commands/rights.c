@@ -8,10 +8,8 @@
  * Arguments that a finder can't parse are refused as well. A refusal inside MULTI fails the whole
  * transaction. A client without an account has all permissions.
  *
- * A key is a stream's name, or a virtual one such as $partition-7 or $all. A command without a
- * finder has its keys at a fixed index among its arguments, `command->key`; a negative index means
- * all arguments from there on. The kind of a denial is returned as enum permission, and its
- * subject or reason in `denied`. */
+ * A command without a finder has its keys at a fixed index among its arguments, `command->key`; a
+ * negative index means all arguments from there on. */
 #include "common/operator_key.h"
 #include "common/retention.h"
 #include "netd/clients/accounts.h"

@@ -1,13 +1,10 @@
-/* Speaks Redis Sentinel's protocol, so that client libraries fail over between nodes: the commands
- * SENTINEL and ROLE, and the messages on Sentinel's channels.
+/* Handles SENTINEL and ROLE, and sends the messages on Sentinel's channels.
  *
- * Every node can serve every stream, so nothing is elected. A node names itself as the master
- * unless it is cut off or stalled, and names the other nodes as sentinels. A client thus ends up at
- * the first node that can serve it. Addresses are chosen for each client, by how it has connected.
+ * The nodes' addresses are chosen for each client, by how it has connected. A node that is stalled
+ * doesn't name itself as the master.
  *
- * After the loss of a peer, the node *invites* subscribed clients with +switch-master. A node that
- * stays cut off *dismisses* its waiting clients by closing their connections. contact.c decides
- * when. */
+ * netd/cluster/contact.c decides when clients are invited with +switch-master, and when they are
+ * dismissed. */
 #include "netd/commands/sentinel.h"
 
 #include <arpa/inet.h>

@@ -2,8 +2,7 @@
  * machine. Only the supervisor knows all that is wrong with a node, so netd's own view wouldn't do.
  *
  * The two kinds of report, NODE and CLUSTER, each have at most one question to the supervisor in
- * flight. Its reply answers all requests that wait by then, so clients can't crowd the operator
- * out. */
+ * flight. Its reply answers all requests that wait by then. */
 #include "netd/commands/status.h"
 
 #include "netd/commands/command.h"

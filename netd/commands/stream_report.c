@@ -3,9 +3,7 @@
  * snapshot: the stream and its groups may change in between.
  *
  * Each step is a callback that takes a bucket's reply and sends the next request, in the order of
- * this file. A *pending* event is one that a consumer group has delivered and that isn't
- * acknowledged. The reply is built in memory, and is refused once it exceeds
- * network.reply_bytes. */
+ * this file. The reply is built in memory, and is refused once it exceeds network.reply_bytes. */
 #include "netd/commands/stream_report.h"
 
 #include <stdlib.h>

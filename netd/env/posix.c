@@ -1,5 +1,4 @@
-/* Implements struct netd_env, through which netd's core gets clocks, random bytes and its memory
- * use, with libuv and Linux. The simulators have their own implementation. */
+/* Implements struct netd_env with libuv and Linux. */
 #include "netd/env/posix.h"
 
 #include <errno.h>

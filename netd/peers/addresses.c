@@ -3,14 +3,14 @@
  * network.peers whose node isn't known. Hints are addresses that a callback supplies. dial.c makes
  * the connections.
  *
- * One round of tries covers the addresses of the node's name, then those that were learned, then
+ * One pass of tries covers the addresses of the node's name, then those that were learned, then
  * hints. A learned address is one that the node has announced, that its hello came from, or at
  * which it has answered the question "who is there?" (PEER_WHO). No address is trusted: a
  * connection counts only after the handshake has proved the node.
  *
  * If the node at an address refuses the handshake, it is asked who it is, because it may be another
  * node of this cluster. Older releases refuse that question too. They are dialled as one of the
- * missing nodes, a different one in each round. */
+ * missing nodes, a different one in each pass. */
 #include "netd/peers/wire_internal.h"
 
 static void add_address(struct dial *dial, const struct sockaddr_storage *address);

@@ -1,15 +1,10 @@
 /* Updates what is known of another node when a session with it begins or ends.
  *
  * A node is *alive* exactly while its session is open. The beginning takes the node's version,
- * format and identity from its hello; if this node has no *generation* yet, as after joining, it
- * adopts the peer's. A generation identifies a store since its creation, last restore or last
- * split. The end drops all queued and half-received items, so that nothing of one session reaches
- * the next. Each change is logged, and reported once through the on_node callback.
- *
- * A *session* is an authenticated exchange with one process of that node, identified by its `boot`,
- * and opens with a *hello* from each side. It runs over the direct connection, or by a *detour*
- * through a third node. An *item* is a message in a session. `knows` is the highest data format
- * that the node's program can read. */
+ * format and identity from its hello; if this node has no generation yet, as after joining, it
+ * adopts the peer's. The end drops all queued and half-received items, so that nothing of one
+ * session reaches the next. Each change is logged, and reported once through the on_node
+ * callback. */
 #include "common/assert.h"
 #include "netd/peers/internal.h"
 

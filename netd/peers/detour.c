@@ -1,21 +1,15 @@
-/* Keeps two nodes in contact when the link between them fails, by a detour through a third node.
+/* A detour (detour.h) leads through a *neighbour* that gossips that it reaches the node.
  *
- * The *way* to a node is the direct connection, or a *neighbour* that gossips that it reaches the
- * node. The neighbour forwards each frame as an item of its own session. The receiver confirms
- * bytes, and the sender pauses while WINDOW_BYTES are unconfirmed.
+ * The neighbour forwards each frame as an item of its own session. The receiver confirms bytes, and
+ * the sender pauses while WINDOW_BYTES are unconfirmed.
  *
  * 1. Without a session, hellos try the direct way and the neighbours in turn, TRY_MS each.
- * 2. A link may pass hellos and lose large packets, so it is tested by a *probe*, a large frame.
- *    After BREAKS_TO_AVOID broken direct sessions in a row, a detour is tried first.
+ * 2. After BREAKS_TO_AVOID broken direct sessions in a row, a detour is tried first.
  * 3. A detour ends when both nodes have made a new connection and its probe has arrived. If the
  *    link soon fails again, the next detour lasts longer.
  *
- * A *session* is the authenticated exchange between two netd processes, and opens with *hellos*. It
- * carries *items*, which are messages, in frames. A *break* is the end of a direct session. A node
- * is `alive` while it has a session, `connected` while the direct connection stands, and `has_told`
- * once its gossip has arrived. `boot` identifies its process. On a detour, is_dialled says that a
- * new connection was made, is_proven that our probe has passed on it, and has_proven that the other
- * node's has. */
+ * On a detour, is_dialled says that a new connection was made, is_proven that our probe has passed
+ * on it, and has_proven that the other node's has. */
 #include "netd/peers/detour.h"
 
 #include "netd/peers/internal.h"

@@ -1,9 +1,6 @@
-/* Asks other nodes to admit this node to their cluster, with blocking sockets.
- *
- * join_ask tries each address in turn, with the present secret and then the old one. Each try is
- * one TLS connection that carries one join_req and its join_reply. The result is final if a node
- * admits or refuses, or if every address denies the handshake. An unreachable node and a reply that
- * says "again" decide nothing.
+/* join_ask tries each address in turn, with the present secret and then the old one. The result is
+ * final if a node admits or refuses, or if every address denies the handshake. An unreachable node
+ * and a reply that says "again" decide nothing.
  *
  * join_probe makes the same exchange with a request that admits nobody, to learn who is there. */
 #include "netd/peers/join.h"

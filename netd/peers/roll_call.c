@@ -1,6 +1,5 @@
-/* Asks who runs at the addresses of a lost cluster's members, for `sierradb archive restore`.
- * roll_call_ask blocks until each has answered or timed out, and appends one `presence` record for
- * each member, in their order. An address that can't be parsed isn't asked.
+/* roll_call_ask blocks until each member has answered or timed out, and appends one `presence`
+ * record for each, in their order. An address that can't be parsed isn't asked.
  *
  * A lost machine lets its connection time out, so threads ask many addresses at once. Each thread
  * takes the next unasked member, and writes only that member's result. */

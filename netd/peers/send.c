@@ -3,12 +3,7 @@
  * A due hello goes first, because it opens the session, and nothing else is sent without one. Then
  * come the gossip, the membership list and requests to hold buckets, and last the queued items, so
  * that a backlog never delays a heartbeat. A detour's frames become items for the third node, which
- * is therefore served right afterwards.
- *
- * The *way* is that connection, or a *detour* through a third node while the direct link fails. The
- * *gossip* is the periodic report of this node's state, and serves as its heartbeat. A request to
- * *hold* a bucket asks the other node to start a replica. An *item* is any other message, such as
- * one between two replicas. */
+ * is therefore served right afterwards. */
 #include "common/assert.h"
 #include "netd/peers/internal.h"
 

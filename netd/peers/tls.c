@@ -1,15 +1,11 @@
-/* Encrypts and authenticates a connection between nodes: TLS 1.3 with a pre-shared key, and no
- * certificates. OpenSSL works on the caller's buffers, so this file does no I/O.
+/* Implements the TLS between nodes (tls.h) with OpenSSL, which works on the caller's buffers.
  *
- * The dialler sends the identity "sierradb 1 MARK FROM TO", where the mark tells which cluster
- * secret it uses. Both sides derive the key from that secret and the whole identity, so a finished
- * handshake proves the secret and both node numbers. The listener finds a key only for an identity
- * that it would print the same way. A connection counts as open only if the handshake has used that
- * key, and its traffic key is renewed after key_bytes_max bytes.
+ * The listener finds a key only for an identity that it would print the same way. A connection
+ * counts as open only if the handshake has used that key, and its traffic key is renewed after
+ * key_bytes_max bytes.
  *
- * Two values of TO name no node. PEER_ANY is dialled by a node that wants to join. PEER_WHO asks
- * who is at an address, and the listener replies with its number. peer_tls_take decrypts what has
- * arrived, and peer_tls_give encrypts what is to be sent. */
+ * Two values of an identity's <other node> name no node. PEER_ANY is dialled by a node that wants
+ * to join. PEER_WHO asks who is at an address, and the listener replies with its number. */
 #include "netd/peers/tls.h"
 
 #include <openssl/core_names.h>

@@ -1,6 +1,4 @@
-/* Answers on the cluster port while an empty node waits to join (waiting.h).
- *
- * A thread serves one TLS connection at a time, each for a bounded time, and reads only its first
+/* A thread serves one TLS connection at a time, each for a bounded time, and reads only its first
  * frame. A join_req gets the reply that this node is empty too. A hello gets nothing, but its
  * sender becomes the caller if it has a membership list. The handshake has proved by then that the
  * sender has the secret, and that it means this node's index. */

@@ -1,6 +1,5 @@
-/* The buffer for a connection's input: reads append at its end, and the parser consumes it from
- * `start`. input_room returns space for at least `want` more bytes. After a large request,
- * input_shrink gives the memory back, down to INPUT_KEEP_BYTES, once at most a quarter is
+/* Reads append at the end of the buffer, and the parser consumes it from `start`. After a large
+ * request, input_shrink gives the memory back, down to INPUT_KEEP_BYTES, once at most a quarter is
  * needed. */
 #include "netd/resp/input.h"
 

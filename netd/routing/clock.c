@@ -1,9 +1,6 @@
-/* The hybrid logical clock from which netd proposes positions, and the cluster's time. A position
- * is an event's place in the global order, and is about the nanoseconds since 1970. Each bucket
- * uses only its own set of numbers, its *lane*, so no two buckets share a position.
+/* The cluster's time is the latest moment that the wall clocks of a majority of the nodes have
+ * reached:
  *
- * The *time* is the latest moment that the wall clocks of a majority of the nodes have reached, so
- * a minority of wrong clocks can't move it:
  * 1. Each gossip message carries its sender's wall clock. That is stored as an offset from this
  *    machine's monotonic clock. Of a node's last few offsets the largest counts, because it was
  *    delayed least.

@@ -1,15 +1,13 @@
-/* Flow control for the reads that the router sends to one bucket's replicas on other nodes.
- * Everything else on a link waits behind a large reply, so further reads wait in netd instead. Each
- * read has a *price*, the expected size of its reply, which is owed until the reply comes. A read
- * may be sent while the owed bytes stay within a limit. The limit adapts like a TCP congestion
- * window:
+/* Flow control for the reads that the router sends to other nodes (credit.h). Each read has a
+ * *price*, the expected size of its reply, which is owed until the reply comes. A read may be sent
+ * while the owed bytes stay within a limit. The limit adapts like this:
  *
  * 1. A quick reply that came while the limit was binding raises it by that read's price.
  * 2. A slow reply lowers it by the reply's size.
  * 3. Each second, the part above the minimum is cut to twice the recent peak of owed bytes.
  *
- * One read is always allowed, so reads never stall. The limit is LIMIT_BYTES_MIN plus
- * `extra_bytes`. The rules change only the latter, and LIMIT_BYTES_MAX caps only that. */
+ * The limit is LIMIT_BYTES_MIN plus `extra_bytes`. The rules change only the latter, and
+ * LIMIT_BYTES_MAX caps only that. */
 #include "netd/routing/credit.h"
 
 #include "common/limits.h"

@@ -1,12 +1,11 @@
-/* Ends the router's calls that have waited too long. A call is a request to a bucket, and a route
- * has one bucket's lists of them: `appends`, `reads` and `urgent` are queued, `frame` and `reading`
- * in flight, `line` waits at the leader for locked keys, and `fresh` for the leader's watermark. At
- * each tick, for each route:
+/* Ends the router's calls that have waited too long. A route has one bucket's lists of calls:
+ * `appends`, `reads` and `urgent` are queued, `frame` and `reading` in flight, `line` waits at the
+ * leader for locked keys, and `fresh` for the leader's watermark. At each tick, for each route:
  *
  * 1. route_expire fails the calls whose deadline has passed, whether queued or in flight.
  *    route_fail reports "outcome unknown" for a write that may be stored.
  * 2. route_shed refuses queued calls early with ERR_BUSY, if the bucket is overloaded. impatience.h
- *    has the policy: a call has spent half of its time in the queue, or longer than clients wait.
+ *    has the policy.
  *
  * Shedding takes only calls that were never sent, so ERR_BUSY always means that nothing was stored.
  * It never interrupts a scan that has begun.

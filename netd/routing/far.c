@@ -1,20 +1,17 @@
-/* Helps a leader with an append's conditions that it refuses as too costly to check, with ERR_FAR.
- * A condition demands that no event above the position `after` passes a filter. netd does the long
- * part of the search as a read, which holds up no append. Two-phase commits use far_read directly.
- * For other appends:
+/* Reads for conditions that their leader won't check (far.h). Two-phase commits use far_read
+ * directly. For other appends:
  *
  * 1. Every append with conditions gets on_answer as its callback, in place of its owner's.
  * 2. On ERR_FAR, each condition's filter is run as an ordinary scan, up to at least the watermark
- *    of the refusal, which is the partition's number of committed events then.
+ *    of the refusal.
  * 3. Without a match, `after` moves up to what was read. With one, `after` moves to just below it,
  *    the condition names it as a hint, and the remaining conditions aren't read.
  * 4. The append is submitted again with these conditions, until it has another reply, or its
  *    deadline has passed.
  *
  * The revised conditions are equivalent to the original ones, because committed events never begin
- * to match. So this file decides nothing: the leader alone does. ERR_FAR ends the append's flight
- * like any other reply, and the append comes back as a new one, after those that were submitted
- * meanwhile. */
+ * to match. ERR_FAR ends the append's flight like any other reply, and the append comes back as a
+ * new one, after those that were submitted meanwhile. */
 #include "netd/routing/far.h"
 
 #include <stdlib.h>

@@ -8,8 +8,7 @@
  * At most one replica is followed at a time, and the router drops the tails of all others. Every
  * reply to a follow_req comes from the followed replica.
  *
- * A route is the router's state for one bucket, and a target is one of its replicas. FOLLOW_BUCKET
- * stands for a subscription to the whole bucket instead of one partition. */
+ * FOLLOW_BUCKET stands for a subscription to the whole bucket instead of one partition. */
 #include "common/partition_map.h"
 #include "netd/routing/internal.h"
 

@@ -1,7 +1,5 @@
-/* Chooses how many frames of appends the router may have in flight to all buckets together. A frame
- * is a batch of appends to one leader, and costs a sync. A low limit makes frames larger; a high
- * one wins where the disk syncs several files at once. So the limit is measured. It is either
- * FRAME_LIMIT_LOW, or one frame for each CPU: the *high* limit.
+/* The limit of frames in flight is either FRAME_LIMIT_LOW, or one frame for each CPU: the high
+ * limit. It is chosen by measuring:
  *
  * 1. Time is cut into windows of 50 ms. Each window's mean latency of appends follows from Little's
  *    law: the integral of the open appends over time, divided by the appends that were sent.

@@ -1,20 +1,12 @@
-/* Makes reads from any replica as fresh as their callers ask. It is a part of the router, whose
- * route is its state for one bucket, and whose target is one replica. A *watermark* is the number
- * of a partition's committed events. A read carries one as its `need`, and a replica answers only
- * when it has reached that.
+/* Works out the `need` of each read (fresh.h):
  *
  * 1. Read your writes (CONSISTENCY_NODE): each reply to a write is noted before the client sees it,
  *    in a small hash table of *cells*, by stream and by event id. A read needs its cell's
  *    watermark. A collision only raises that.
- * 2. Linearizable reads: the leader is asked for its watermark, after the read has arrived. All
- *    waiting reads share these questions, in *rounds*.
- * 3. A read of a whole bucket has no `need`. While a write that it could show is recent, it goes to
- *    the *witness*: the replica that answered the last round as the leader, provided that no other
- *    has acknowledged a write since. Without a witness, it waits for a round.
+ * 2. Linearizable reads: all waiting reads share the next round of questions to the leader.
+ * 3. A read of a whole bucket waits for a round if it must go to the witness, and there is none.
  *
- * A write is *recent* for three election timeouts. After that, every replica that is in sync has
- * it. A new netd counts its own start as a recent write of everything (WRITE_FORGOTTEN), because it
- * can't know what its predecessor has acknowledged.
+ * WRITE_FORGOTTEN stands for the writes of the netd before this one.
  *
  * The invariant is that a `need` may be too high, which only delays a read, but is never too low.
  * The one exception is in fresh_on_refusal. In recent_until_ms, 0 means that no write of that kind

@@ -1,6 +1,4 @@
-/* Delays a frame, the router's next batch of appends to a leader, for up to 0.1 ms, so that the
- * clients who were just answered can join it and share its sync. The router uses this only if all
- * appends go to one bucket, and asks gather_waits at the end of each event-loop iteration.
+/* The router asks gather_waits at the end of each event-loop iteration whether a frame should wait.
  *
  * 1. When a frame is answered, as many appends are expected as it had, plus those already queued.
  * 2. The next frame leaves once that many are queued, or GATHER_NS_MAX has passed.

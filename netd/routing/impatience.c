@@ -1,17 +1,11 @@
-/* The policy for load shedding: how long a request may be queued. The router, ordered reads and
- * transactions share it. Clients have timeouts that netd isn't told. If the queue is longer than
- * those, each request leaves just before its client gives up, and nobody gets a reply. So four
- * times a second, impatience_tick adapts two limits to what has happened since its last run:
+/* Four times a second, impatience_tick adapts two limits to what has happened since its last run:
  *
  * 1. The longest wait in the queue. If several clients have given up, and more than a quarter as
  *    many as were answered, it becomes a third of the time that they waited. Otherwise it grows
  *    slowly, and is lifted when it reaches WAIT_MS_MAX.
  * 2. The number of reads in flight, which the caller shifts right by `shift`. It is halved while
  *    requests are queued and replies take too long, down to a sixteenth. It doubles again when the
- *    queue is gone, or replies are quick.
- *
- * Whatever these limits are, a request is refused once it has spent half of its time in the
- * queue. */
+ *    queue is gone, or replies are quick. */
 #include "netd/routing/impatience.h"
 
 #include "common/buf.h"

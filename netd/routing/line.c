@@ -1,10 +1,8 @@
-/* Tracks the appends that wait in their leader's wait queue ("line") for a key that a transaction
- * has locked. The leader says so with the reply `waits`. This is a part of the router: a route is
- * its state for one bucket, a target one replica, and a slot the record of a request in flight.
+/* Tracks the appends that wait in their leader's wait queue for a key that a transaction has
+ * locked. The leader says so with the reply `waits`.
  *
- * Such an append leaves its frame, the batch in flight, so that later appends can go on, and stays
- * in route->line until its real reply comes. The leader keeps each connection's order, but only
- * while it has that queue.
+ * Such an append leaves its frame, so that later appends can go on, and stays in route->line until
+ * its real reply comes. The leader keeps each connection's order, but only while it has that queue.
  *
  * If the leader is lost, or has refused an append, line_recall sends them all again. It puts them
  * before all later appends, in the order of their submission, and begins a new *epoch*. Appends are

@@ -1,7 +1,6 @@
-/* Builds the request for the next chunk of a scan from its cursor, which holds what is left of the
- * range. Streams, partitions and buckets count in versions, sequences and positions, and each have
- * their own message, with mostly the same fields. This is a plain copy: the cursor's owner advances
- * `from`, and the router sets req_id. */
+/* Builds the request for the next chunk of a scan from its cursor. Streams, partitions and buckets
+ * count in versions, sequences and positions, and each have their own message, with mostly the same
+ * fields. This is a plain copy: the cursor's owner advances `from`, and the router sets req_id. */
 #include "netd/routing/scan_cursor.h"
 
 /* The fields that all three requests have. */

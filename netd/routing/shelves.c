@@ -1,20 +1,17 @@
-/* Answers reads from the read cache ("shelf"), without waking another process. The local bucketd
- * writes the newest events of recently read streams into shared memory, and netd maps that
- * read-only (proto/shelf.h).
+/* Answers ("shows") reads from the read cache (proto/shelf.h), without waking another process.
  *
  * 1. route_add_read sets a read aside if the cache could answer it: a stream's version or an
  *    unfiltered scan, while the local process is up, and unless the read must go to the leader.
  * 2. At the end of the event-loop iteration, before requests are sent, router_take_shown tries
  *    these reads in their order. The cache itself checks that it is current, and has the watermark
- *    (the partition's number of committed events) that the read needs.
+ *    that the read needs.
  * 3. A read that it can't answer joins the ordinary queue, so a miss only costs time.
  *
  * A read is not answered here if that would overtake an earlier one of its client. The node's clock
  * learns the cache's position before any client sees its events, so later appends come after them.
  * Other nodes' scans are answered in the same way.
  *
- * To "show" a read means to answer it from the cache. `reached` is at least the position, in the
- * global order, of every event in an answer. */
+ * `reached` is at least the position, in the global order, of every event in an answer. */
 #include "common/partition_map.h"
 #include "netd/routing/internal.h"
 

@@ -1,7 +1,6 @@
-/* Puts a submitted call, a request to a bucket, into the queues of that bucket's route. A read goes
- * through fresh.c, which decides what it must see. An append gets its *proposal*, the position in
- * the global order that netd suggests for its first event (clock.h), and joins the queue of
- * appends. So proposals ascend in the order of submission.
+/* Puts a submitted call into the queues of its bucket's route. A read goes through fresh.c, which
+ * decides what it must see. An append gets its proposal (clock.h), and joins the queue of appends.
+ * So proposals ascend in the order of submission.
  *
  * A new netd may not know the cluster's time yet. It then sets lacks_time, which keeps all appends
  * from being sent. Once the time is known, router_propose_again gives new proposals to those that

@@ -1,7 +1,5 @@
-/* Limits the bytes of a frame, the router's batch of appends to a leader, when it travels to
- * another node. Everything else on the link waits behind a frame, so slow ones get smaller. A
- * frame's duration is modelled as a fixed time, for the disk and the distance, plus a time for its
- * bytes.
+/* A frame's duration is modelled as a fixed time, for the disk and the distance, plus a time for
+ * its bytes.
  *
  * 1. The fixed time is the duration of the last frame of the minimum size, or of any quicker one.
  * 2. After each frame, the limit is set so that the bytes would take FRAME_MS plus half of the

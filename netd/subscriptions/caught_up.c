@@ -1,7 +1,4 @@
-/* Implements the option CAUGHTUP of subscriptions to streams and partitions: it pushes `caughtup`
- * once all of a subscription's sources have reached the ends that they had at its start. A source
- * is one stream or partition, and its position here is a version or a sequence. A watermark is a
- * partition's number of committed events.
+/* Implements CAUGHTUP (caught_up.h). A source's position here is a version or a sequence.
  *
  * A source goes from REPLAY_UNKNOWN through REPLAY_READING to REPLAY_DONE, and
  * subscription->replaying counts the sources that aren't done. A source is done when its next

@@ -1,10 +1,4 @@
-/* Decides which blocked consumer of a group asks which bucket, and when. The consumers (waiters) of
- * one key, group and CLAIM time stand in a *line*, a wait queue. A bucket that had nothing to
- * deliver promises *news* (will_wake), and isn't asked until that comes. One that makes no promise,
- * or has failed, is polled after a *rest*. Each answer with events that says there are more wakes
- * two further waiters, so one event wakes one consumer, and many soon wake many.
- *
- * A line has a source for each bucket of its key. A source is due if the bucket has sent news, if
+/* A line has a source for each bucket of its key. A source is due if the bucket has sent news, if
  * its last answer said that there is more, or if its rest has ended. `dispatch` wakes sleeping
  * waiters from the head of the queue while any source is due, and each woken waiter takes one
  * question at once.

@@ -1,7 +1,5 @@
-/* Feeds a subscription to an ordered key, such as $all, from a reader of all buckets' events in the
- * order of their positions. The window is the number of pushed events that the subscriber may leave
- * unacknowledged. LATEST starts after the stored events, and CAUGHTUP asks for a notice when they
- * have all been pushed.
+/* Feeds a subscription to an ordered key, such as $all. LATEST starts after the stored events, and
+ * CAUGHTUP asks for a notice when they have all been pushed.
  *
  * 1. With LATEST or CAUGHTUP, the source first asks for the end of the store.
  * 2. With CAUGHTUP, it reads up to that end, and then sends the notice.

@@ -1,10 +1,8 @@
-/* Timers ("reminders") for what subscriptions do about once a second. Punctual ones retry what has
- * failed. Budgeted ones let filtered subscriptions report how far they have come; each costs the
- * number of sources (streams, partitions or keys) that its callback has looked at.
+/* A budgeted reminder costs the number of sources that its callback has looked at.
  *
- * All are set for about the same time ahead, so a plain queue keeps them in order. Each tick rings
- * all punctual ones that are due, and budgeted ones while there is credit. The credit grows with
- * time, and a ring is charged afterwards, so it may go below zero. */
+ * All reminders are set for about the same time ahead, so a plain queue keeps them in order. Each
+ * tick rings all punctual ones that are due, and budgeted ones while there is credit. The credit
+ * grows with time, and a ring is charged afterwards, so it may go below zero. */
 #include "netd/subscriptions/reminders.h"
 
 #include <stddef.h>

@@ -1,8 +1,6 @@
-/* Admission control for two-phase commits: only as many of this node's transactions compete for a
- * key as can lock it in time. It is a counting semaphore for each partition key, with a FIFO queue.
- * `places` counts the slots that are taken. A transaction's *pass* takes a slot at each of its keys
- * in turn, and is admitted when it has all. All passes take their keys in one order, so they can't
- * deadlock.
+/* Admission is a counting semaphore for each partition key, with a FIFO queue. A transaction's
+ * *pass* takes a slot at each of its keys in turn, and is admitted when it has all. All passes take
+ * their keys in one order, so they can't deadlock.
  *
  * A key's limit starts at LIMIT_FIRST. It grows by one when an admitted pass ends quickly while
  * others wait, and shrinks by one when a pass ends slowly, down to LIMIT_MIN. A key is in the index

@@ -1,13 +1,8 @@
-/* The lifetime and the counters of netd's coordinator of two-phase commits (coordinator.h). The
- * coordinator is only a list of jobs (job.h), of three kinds:
+/* The lifetime and the counters of the coordinator. It is only a list of jobs (job.h), which
+ * transaction.c, recovery.c and operator.c run.
  *
- * transaction.c  runs a client's transaction recovery.c     ends the locks that no client waits for
- * operator.c     lists and settles locks for the operator
- *
- * None of this is durable, so freeing the coordinator, like a crash, just drops its jobs. The
- * leaders report their locks as overdue, and any netd then finishes those transactions. A tick only
- * looks after the transactions that wait for admission to their keys (start.c), and adapts the
- * limit of that wait ("impatience").
+ * A tick only looks after the transactions that wait for admission to their keys (start.c), and
+ * adapts the limit of that wait.
  *
  * New transactions wait while the jobs take too much memory, and room_made says that this has just
  * ended. A forgotten job runs to its end, but reports to nobody. */

@@ -1,6 +1,6 @@
 /* Coordinates transactions over several partition keys, by two-phase commit
- * (docs/guides/transactions.md). The module is pure. A *part* is one key's events, and a *hold* is
- * a prepared bucket's lock on its keys.
+ * (docs/guides/transactions.md). The module is pure. A *part* is one key's events, and a hold is a
+ * prepared bucket's lock on its keys.
  *
  * The coordinator prepares one bucket after the other, in ascending order, so that transactions
  * can't deadlock. Then it appends the part of the *commit key*, which is the last key with events:

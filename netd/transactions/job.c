@@ -1,9 +1,8 @@
-/* Runs the jobs of netd's coordinator of two-phase commits, such as a transaction or a recovery, as
- * rounds of calls to buckets. job_begin_round starts a round, and each job_call submits one request
- * to the router. The router resends it as needed, and answers it exactly once, at the latest with
- * an error at the round's deadline. Each reply goes to on_answer, and after the last one on_end
- * runs, which must begin the next round or free the job. job->maybe says that an earlier copy of
- * one of the round's calls had no reply, and so may have taken effect.
+/* job_begin_round starts a round, and each job_call submits one request to the router. The router
+ * resends it as needed, and answers it exactly once, at the latest with an error at the round's
+ * deadline. Each reply goes to on_answer, and after the last one on_end runs, which must begin the
+ * next round or free the job. job->maybe says that an earlier copy of one of the round's calls had
+ * no reply, and so may have taken effect.
  *
  * Invariants:
  * 1. A job has one round at a time, so its array of calls moves only while none is pending.

@@ -1,5 +1,5 @@
 /* The state of the coordinator, and its jobs. A *job* is a piece of work that goes through stages.
- * Each stage is a *round* of calls to buckets, and ends when all of them are answered. */
+ * Each stage makes calls to buckets, and ends when all of them are answered. */
 #pragma once
 
 #include "netd/routing/impatience.h"

@@ -1,9 +1,6 @@
-/* Runs the wait before each attempt of a two-phase commit, during which the transaction holds no
- * lock. Without it, a transaction would hold its keys in some buckets while it waited for another.
- * The allowance is the time that the attempt may take.
+/* Runs the wait before each attempt (start.h). The allowance is the time that the attempt may take.
  *
- * 1. The transaction waits for admission at the keys that it will prepare: admission.c limits how
- *    many compete for each key.
+ * 1. The transaction waits for admission at the keys that it will prepare.
  * 2. Each of its buckets that may be unable to take appends is *probed*, with a request that only a
  *    confirmed leader answers. If it lost its admission meanwhile, it returns to step 1.
  * 3. on_end lets the attempt begin. If a probe has failed, or the wait was too long, on_refusal is

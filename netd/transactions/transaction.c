@@ -1,9 +1,5 @@
-/* Runs one transaction over several partition keys, by two-phase commit. A *part* is one key's
- * events, and a *hold* is a prepared bucket's lock on its keys. Each attempt ("try") has a random
- * id, and a deadline, which is a position about a second ahead; positions order all events, and
- * follow the time. The plan (plan.c) orders the buckets, and picks one key with events as the
- * *commit key*. Each stage is a round of calls (job.c), and job->maybe says that an earlier copy of
- * a call had no reply.
+/* Runs one transaction over several partition keys, by two-phase commit. Each attempt ("try") has a
+ * random id, and a deadline, which is a position about a second ahead. Its stages (job.h) are:
  *
  * 1. Prepare: one bucket after the other checks its keys, logs their parts, and holds them.
  * 2. Commit: the commit key's part is appended. This entry is the commit record, and its leader

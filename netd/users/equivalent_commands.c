@@ -1,7 +1,5 @@
-/* Warns of ACL rules that deny a command, but leave another allowed that does the same. Rules
- * written for Redis do that: `+@stream -xadd` can still EAPPEND. The rules keep their meaning. Each
- * enabled user with access to keys gets at most one line for each activity in the table below. A
- * command that a rule allows by its name is taken as intended. */
+/* Warns of equivalent commands. Each enabled user with access to keys gets at most one line for
+ * each activity in the table below. */
 #include "netd/users/equivalent_commands.h"
 
 #define NAMES_MAX 6u

@@ -1,7 +1,5 @@
-/* Knows the names of commands and categories that ACL files of Redis and Valkey may have. user.c
- * accepts a rule with such a name without effect if SierraDB lacks it, and refuses any other name
- * as a typo. A module's command, such as json.get, is known by the part before its dot. Case is
- * ignored. Each list is a string of words, with a space after each. */
+/* A module's command, such as json.get, is known by the part before its dot. Each list of names is
+ * a string of words, with a space after each. */
 #include "netd/users/redis_names.h"
 
 #include <strings.h>

@@ -1,8 +1,7 @@
-/* Limits the logging of refused logins and commands to one line a minute for each user, address and
- * kind. refusals_add returns the first such refusal, to be logged at once, and only counts
- * repetitions. After a minute, refusals_due returns an entry with its count, or frees it if there
- * was no repetition. A free entry has an empty address. If the table is full, further refusals are
- * counted in its last entry. */
+/* refusals_add returns the first refusal of a user, address and kind, and only counts repetitions.
+ * After a minute, refusals_due returns an entry with its count, or frees it if there was no
+ * repetition. A free entry has an empty address. If the table is full, further refusals are counted
+ * in its last entry. */
 #include "netd/users/refusals.h"
 
 static bool is_same(const struct refusal *a, const struct refusal *b)

@@ -1,10 +1,7 @@
-/* Builds one user from the words of a Redis ACL rule, and decides what it may do. user_apply takes
- * the words from left to right, so a later one overrides an earlier one. A user doesn't change once
- * it is in use, and is reference-counted.
+/* user_apply takes a rule's words from left to right, so a later one overrides an earlier one.
  *
- * An "act" is a command or a subcommand. `acts` has a bit for each one that is allowed, and `named`
- * for each whose last rule named it, instead of a category. Key patterns give read or write
- * permission.
+ * `acts` has a bit for each act (acts.h) that is allowed, and `named` for each whose last rule
+ * named it, instead of a category. Key patterns give read or write permission.
  *
  * Passwords are kept only as SHA-256, and compared in constant time. A login's "mark" is 64 bits of
  * its password's hash, never 0. After the users have changed, user_keeps tells by it whether a

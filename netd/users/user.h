@@ -1,6 +1,5 @@
 /* One user's passwords and permissions, built from the words of Redis's ACL rules. A user never
- * changes once it is in use, and is reference-counted. An "act" is a command or a subcommand
- * (acts.h). The module is pure. */
+ * changes once it is in use, and is reference-counted. The module is pure. */
 #pragma once
 
 #include "common/buf.h"

@@ -1,13 +1,9 @@
-/* Parses ECOMMIT: first its head, REQUEST id [COMPAT] [COMMAND scope id], and then one clause at a
- * time. A clause is an EVENT to append, or a *guard* that must hold: EXPECT, INTACT, UNLESS or ACK.
+/* Parses ECOMMIT: first its head, and then one clause at a time.
  *
  * The parser only checks the arguments, and its results are views into them. Events and guards are
  * numbered separately from 0, and an error names its clause by that number.
  *
- * ECOMMIT is a transaction in one request. EXPECT demands a stream's version, and INTACT that
- * nothing was erased from the stream since the read that returned its token. UNLESS demands that no
- * event matches a query. ACK acknowledges a consumer group's delivery, which a *ticket* names. A
- * guard's `length` is the version plus 1 for EXPECT, and the token's watermark for INTACT. */
+ * A guard's `length` is the version plus 1 for EXPECT, and the token's watermark for INTACT. */
 #include "netd/commands/args/commit.h"
 
 #include "netd/commands/args/groups.h"

@@ -1,5 +1,4 @@
-/* Parses the arguments of the commands that delete: the trims of XTRIM and XADD, lists of ids,
- * EERASE's versions, and XCFGSET's retention. Errors have Redis's words where Redis has them.
+/* Parses the trims of XTRIM and XADD, lists of ids, EERASE's versions, and XCFGSET's retention.
  *
  * An event's id is VERSION-1, whereas Redis's ids are times. A MINID that looks like a time, from
  * DELETION_TIME_SURE (10^12) on, would remove every event, so it is refused, or ignored in XADD's

@@ -1,9 +1,6 @@
-/* Parses the arguments of EFIND, ESTREAMS and ENAMES, and reads and writes their cursors.
- *
- * A cursor has one place for each bucket, joined by `-`. The place `7.120` means that the search
- * goes on before sequence 120 of partition 7, and an empty place that the bucket is done. The
- * cursor `0` begins a search. A client's cursor is accepted only if each place lies in its
- * bucket. */
+/* Parses the arguments of EFIND, ESTREAMS and ENAMES, and reads and writes their cursors. A
+ * client's cursor is accepted only if each of its partitions lies in the bucket for which it
+ * stands. */
 #include "netd/commands/args/find.h"
 
 #include "common/limits.h"

@@ -1,13 +1,9 @@
-/* Parses XGROUP CREATE, SETID and CONFIG after the group's name, into a request for the buckets.
- *
- * A group starts at the end ($), after an id of its key, or after a position or a time, which the
- * size of the number tells from an id. All settings but ORDER can be changed later.
+/* A consumer group starts at the end ($), after an id of its key, or after a position or a time,
+ * which the size of the number tells from an id. All settings but ORDER can be changed later.
  * filter_each_word turns a stored filter back into arguments, for replies.
  *
- * The *key* is what the group reads: a stream, a partition, or events of all partitions
- * (KEY_OF_GROUPS: $all, $ce-, $et- or $tag-). A *position* is an event's place in the global order,
- * and is a time in nanoseconds. The start goes into req->number: GROUP_AT_END, the number of the
- * first event, or a position if GROUP_AFTER_POSITION is set. */
+ * The start goes into req->number: GROUP_AT_END, the number of the first event, or a position if
+ * GROUP_AFTER_POSITION is set. */
 #include "netd/commands/args/group_config.h"
 
 #include <stdio.h>

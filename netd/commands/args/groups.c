@@ -1,10 +1,6 @@
-/* Parses the keys, names, ids and options of the commands for consumer groups. Errors have Redis's
- * words where Redis has them.
+/* Parses the keys, names, ids and options of the commands for consumer groups.
  *
- * An id becomes a *place*: a partition, and an event's number in it or in its stream. Under a key
- * that spans all partitions (KEY_OF_GROUPS) the id is PARTITION-(SEQUENCE+1), and otherwise
- * NUMBER-1. A well-formed id that no event can have is no error, and gets the number NO_EVENT. A
- * *ticket* is an id with the token of one delivery, as ID@HEX. */
+ * A well-formed id that no event can have is no error, and gets the number NO_EVENT. */
 #include "netd/commands/args/groups.h"
 
 #include "common/event_tags.h"

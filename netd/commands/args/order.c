@@ -1,14 +1,11 @@
-/* Parses the keys, ids and positions of reads in the global order of events.
- *
- * An id <ms>-<n> names the position ms * 10^6 + n. As in Redis, the ends of a range may be ids that
+/* An id <ms>-<n> names the position ms * 10^6 + n. As in Redis, the ends of a range may be ids that
  * no event can have, so they are rounded inwards to positions. Ids, positions, times and the ids of
  * consumer groups look alike. A number whose size shows it to be of the wrong kind is refused with
  * advice, because it would silently select the wrong events.
  *
- * A position is about the nanoseconds since 1970, and time_unit_of guesses a number's unit from its
- * size. Events that were stored before positions were turned on have computed ones, up to
+ * Events that were stored before positions were turned on have computed ones, up to
  * POSITION_OLD_END. A small number may be one of those, so some numbers that look like milliseconds
- * are accepted with a *doubt*, which is a warning in the log. */
+ * are accepted with a doubt (../doubts.h). */
 #include "netd/commands/args/order.h"
 
 #include "common/limits.h"

@@ -1,15 +1,8 @@
-/* Parses the queries of EQUERY, EUNLESS and group filters:
+/* Parses the queries of EQUERY, EUNLESS and group filters.
  *
- *   KEY [MATCH pattern ...] [item [OR item ...]]
- *
- * An item is EVENT with event types, TAGS with tags that must all be there, or both. The query is
- * packed as a filter (proto/filter.h): its key, its patterns, and then its items. Options may stand
- * before or after it, each once. Items, types and tags are each limited to QUERY_WORDS_MAX, over
- * all conditions of a transaction together.
- *
- * EQUERY reads the matching events, and EUNLESS makes a transaction demand that there are none. KEY
- * is a partition key, which the streams with the same {tag} in their names share. A *position* is
- * an event's place in the global order. The options for *deciding* are STATE and CONSISTENCY. */
+ * The query is packed as a filter (proto/filter.h): its key, its patterns, and then its items. Each
+ * option may be given once. Items, types and tags are each limited to QUERY_WORDS_MAX, over all
+ * conditions of a transaction together. */
 #include "netd/commands/args/query.h"
 
 #include "common/stream_name.h"

@@ -1,13 +1,12 @@
 /* Parses the options of ESCAN and EPSCAN, and the filter options that other commands share.
  *
- * A scan of one stream takes the options for *deciding*, STATE and CONSISTENCY, which prepare an
- * ECOMMIT. Other scans take the filters MATCH, EVENT and TAGS, which are packed as filter_word
- * records. A scan in the global order also takes the options for *projecting*: AFTER, READER,
- * DELETIONS and WHOLE. A filter that probably matches nothing is accepted, and noted as a doubt.
+ * A scan of one stream takes STATE and CONSISTENCY, which prepare an ECOMMIT. Other scans take the
+ * filters MATCH, EVENT and TAGS, which are packed as filter_word records. A scan in the global
+ * order also takes the options for projections: AFTER, READER, DELETIONS and WHOLE. A filter that
+ * probably matches nothing is accepted, and noted as a doubt.
  *
- * A *doubt* is a warning in the log. The *token* that STATE returns has the form
- * WATERMARK@PARTITION, and says how far the partition had got at the read. The *checkpoint* of
- * AFTER is POSITION@HISTORY, whose second part lets the store notice a restore since then. */
+ * The *token* that STATE returns has the form WATERMARK@PARTITION, and says how far the partition
+ * had got at the read. */
 #include "common/event_tags.h"
 #include "common/limits.h"
 #include "netd/commands/args.h"

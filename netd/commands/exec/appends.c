@@ -9,9 +9,7 @@
  * 2. exec_appends_send submits them. The outcome goes to exec->go_on, or to exec->on_failure.
  * 3. exec_appends_answer then writes one command's reply at a time.
  *
- * A partition key groups the streams that are stored in one partition. A condition (EUNLESS)
- * demands that no event matches a query. A bucket reports a failed guard or condition as
- * ERR_CHANGED, which EXEC answers as a conflict. */
+ * A bucket reports a failed guard or condition as ERR_CHANGED, which EXEC answers as a conflict. */
 #include <stdlib.h>
 
 #include "common/assert.h"

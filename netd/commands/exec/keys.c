@@ -5,9 +5,8 @@
  * The keys are sorted and not hashed, because a client could choose keys that all have the same
  * hash.
  *
- * A *guard* checks a stream, as for WATCH, and a *condition* is an EUNLESS. The result is one
- * rec_prepared_key for each key, with views into four shared buffers: events, guards, conditions,
- * and the trims that appends ask for. */
+ * The result is one rec_prepared_key for each key, with views into four shared buffers: events,
+ * guards, conditions, and the trims that appends ask for. */
 #include <stdlib.h>
 
 #include "common/assert.h"

@@ -1,15 +1,11 @@
 /* Handles ETRANSACTIONS, the operator's tool for two-phase commits that don't end.
  *
- * LIST shows the locks (*holds*) of all buckets, oldest first. SETTLE commits or aborts one
- * transaction by hand: it finds one of its locks, asks the deciding bucket for the outcome, and
- * then tells all buckets. It refuses to contradict a known outcome, except that a single node may
- * abort the corrupt parts of a committed transaction once all others are stored.
+ * LIST shows the locks of all buckets, oldest first. SETTLE commits or aborts one transaction by
+ * hand: it finds one of its locks, asks the commit key's bucket for the outcome, and then tells all
+ * buckets. It refuses to contradict a known outcome, except that a single node may abort the
+ * corrupt parts of a committed transaction once all others are stored.
  *
- * The command is needed most while a bucket is unreachable, so it waits long for none.
- *
- * A transaction over several partition keys first *prepares* its part in each bucket, which locks
- * those keys. The *deciding* bucket is that of its commit event: the transaction is committed once
- * that event is stored. */
+ * The command is needed most while a bucket is unreachable, so it waits long for none. */
 #include <stdlib.h>
 
 #include "common/assert.h"

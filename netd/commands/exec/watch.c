@@ -5,11 +5,7 @@
  * with the appends. Otherwise EXEC looks the streams up again here, and compares.
  *
  * A WATCH that fails is remembered too, with its streams, so that a client which ignores the error
- * doesn't append unguarded.
- *
- * A *lookup* is one request to a bucket, here for a stream's ends. A watch's `length` is the
- * stream's next version. transaction_lose_guard records the failure, and watches_miss each stream.
- * `arrivals` has the node's memory budget for watches. */
+ * doesn't append unguarded. */
 #include "netd/commands/exec/exec.h"
 #include "netd/commands/lookup.h"
 

@@ -5,9 +5,7 @@
  * once. An id that is named twice counts for the first command. The transaction is stored only if
  * all these events are pending, so each XACK's reply is known in advance.
  *
- * A *place* is an event's partition and its number there or in its stream. An event is *pending* if
- * its consumer group has delivered it and has no acknowledgement yet. A *ticket*, which only
- * ECOMMIT gives, also names one delivery, and its label is its clause's number from 1. */
+ * Only ECOMMIT gives tickets, and a ticket's label is its clause's number from 1. */
 #include "netd/commands/groups/acks.h"
 
 #include <stdlib.h>

@@ -1,16 +1,10 @@
-/* Handles the commands on a consumer group's pending events, which were delivered and not yet
- * acknowledged: XPENDING, XCLAIM, XAUTOCLAIM, and XREADGROUP with an id. A *place* is an id taken
- * apart: a partition, and the event's number. A start_ function returns HANDLED_LATER once it has
- * asked the buckets, and a callback continues when all have replied (work.c).
+/* Handles the commands on a consumer group's pending events: XPENDING, XCLAIM, XAUTOCLAIM, and
+ * XREADGROUP with an id.
  *
  * Clients go through pending events by their ids, and neighbouring ids may lie in different
  * buckets. So unless the command names its events, all buckets first list their candidates, and the
  * first ones by id are chosen here. Then the buckets are asked for the chosen ones, and check once
- * more that they may be delivered.
- *
- * group_succeeded and group_nodes_know write the error when they return false; the latter fails
- * while some node is too old for the command. GROUP_OWN limits a request to one consumer's events.
- * A *ticket* is an id with the token of one delivery, and a *parked* event is a dead letter. */
+ * more that they may be delivered. */
 #include <stdlib.h>
 
 #include "netd/commands/groups/work.h"

@@ -1,19 +1,14 @@
 /* Handles XGROUP, XACK and XNACK.
  *
- * Each bucket keeps its own part of a consumer group. A start_ function parses the arguments,
- * checks that the data format allows the command, and sends one request to each bucket concerned.
- * It then returns HANDLED_LATER; HANDLED_DONE means that it has written a refusal instead. When all
- * buckets have replied, an on_ function writes the client's reply, mostly from the sum of their
+ * A start_ function parses the arguments, checks that the data format allows the command, and asks
+ * each bucket concerned. Its on_ function writes the client's reply, mostly from the sum of their
  * counts.
  *
  * A command isn't atomic across buckets, but repeating a bucket's part changes nothing. So if one
  * bucket fails, the error tells the client to send the command again.
  *
  * A bucket's count is 1 if it has created or destroyed the group, or added the consumer. For the
- * other commands it is the number of pending events concerned. group_outcome and group_succeeded
- * write the error when they return false. A *position* is a place in the global order of events,
- * and about a time in nanoseconds. The *data format* rises when something is stored that older
- * versions can't read. */
+ * other commands it is the number of pending events concerned. */
 #include "common/data_format.h"
 #include "netd/commands/append.h"
 #include "netd/commands/args/group_config.h"

@@ -5,10 +5,7 @@
  * have a pseudo-consumer, which isn't counted as one. If a bucket fails, INFO says how many are
  * missing, whereas the other commands fail.
  *
- * A *pending* event is delivered but not acknowledged, and a *parked* one is a dead letter.
- * KEY_OF_GROUPS is a key that spans all partitions, such as $all. A consumer's `inactive` is a time
- * plus 1, with 0 for never. Each start_ function sends the requests, and its on_ function writes
- * the reply when all buckets have answered. */
+ * A consumer's `inactive` is a time plus 1, with 0 for never. */
 #include <stdlib.h>
 
 #include "netd/commands/args/group_config.h"

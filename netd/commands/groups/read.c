@@ -1,19 +1,16 @@
-/* Handles XREADGROUP. A *round* reads the command's keys ("sources") one after another. For a key
+/* Handles XREADGROUP. A round reads the command's keys, its `sources`, one after another. For a key
  * of all partitions the buckets are asked one after another too, from a random one on, and the
  * first that has events gives the key's whole answer. So a delivery is one entry in one log with
  * one lease, and nothing is merged. A key with an id instead of `>` reads the consumer's pending
  * events (claims.c).
  *
  * With BLOCK, an empty round puts the read to sleep in each key's wait queue
- * (netd/subscriptions/line.h). Buckets send "news" when they have events again, and a blocking read
- * skips those that have promised to.
+ * (netd/subscriptions/line.h).
  *
  * Each delivery, and each request that may have made one, is noted as a *gift*. If it doesn't reach
  * the client's reply, it is returned to its bucket, which knows it by the request's token.
  *
- * A *lease* is the time for which a consumer keeps a delivered event before it is delivered again.
- * A source's `waiter` is its place in the wait queue, and has no `line` without BLOCK. waiter_pick
- * names a bucket that is worth asking. */
+ * A source's `waiter` is its place in the wait queue, and has no `line` without BLOCK. */
 #include <stdlib.h>
 
 #include "common/assert.h"

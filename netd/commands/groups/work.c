@@ -1,15 +1,8 @@
-/* The machinery that all commands for consumer groups share.
- *
- * group_start copies the arguments into a `group_work`, which lives until the reply is written or
+/* group_start copies the arguments into a `group_work`, which lives until the reply is written or
  * the client leaves. It also draws a random token, by which a bucket recognises a repeated request.
  * group_ask sends the request to each bucket of the key, and group_ask_places sends each bucket
  * only its own events, sorted and without duplicates. The command's callback runs once, when all
- * have replied or failed. Refusals are worded as Redis words them.
- *
- * A *key* is what a group reads: a stream or a partition, which lie in one bucket, or events of all
- * partitions (KEY_OF_GROUPS). A *place* is an event's partition and its number there or in its
- * stream. A *ticket*, ID@TOKEN, names one delivery of an event. A *lookup* is one request to a
- * bucket, and keeps its reply. */
+ * have replied or failed. */
 #include "netd/commands/groups/work.h"
 
 #include <stdio.h>

@@ -1,16 +1,15 @@
 /* Checks and writes the checkpoints of ordered reads, so that a projection notices when the store
  * no longer has the events that it has processed.
  *
- * A checkpoint is POSITION@HISTORY. The store's *lineage* records its restores, and tells up to
- * which position two histories agree. netd fetches it once, since a restore restarts all processes.
- * A checkpoint is refused with the last shared position if it belongs to a history that a restore
- * has cut off, or if the store has never reached it. A *bare* position, with the history 0, may be
- * any time, and needn't have been reached.
+ * A checkpoint is POSITION@HISTORY. The store's lineage (proto/lineage.h) tells up to which
+ * position two histories agree. A checkpoint is refused with the last shared position if it belongs
+ * to a history that a restore has cut off, or if the store has never reached it. A *bare* position,
+ * with the history 0, may be any time, and needn't have been reached.
  *
- * A *position* is an event's place in the global order. A rollback of the data directory leaves no
- * trace in the lineage. It shows as a checkpoint beyond the store's end or, on a single node,
- * within the *gap* between its last event before its start and its first one since. Both are
- * learned from the *heads*, the positions of the buckets' last events. */
+ * A rollback of the data directory leaves no trace in the lineage. It shows as a checkpoint beyond
+ * the store's end or, on a single node, within the *gap* between its last event before its start
+ * and its first one since. Both are learned from the positions of the buckets' last events, the
+ * `heads`. */
 #include "netd/commands/order/checkpoints.h"
 
 #include <stdio.h>

@@ -5,10 +5,7 @@
  * read is *admitted*: the data format is raised to one with positions if it is lower, and the
  * command waits or is refused until all nodes understand what it needs.
  *
- * $all has all events, $ce- those of a category of streams, $et- those of an event type, and $tag-
- * those with a tag. A *position* is an event's place in the global order. The *projecting* options
- * of ESCAN (AFTER, DELETIONS, WHOLE and READER) serve clients that build read models. An admit
- * function returns HANDLED_LATER if the command may go on. */
+ * An admit function returns HANDLED_LATER if the command may go on. */
 #include "netd/commands/order/ordered.h"
 
 #include "common/data_format.h"

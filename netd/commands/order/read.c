@@ -10,14 +10,9 @@
  * That number isn't known in advance, since positions have gaps. So the part of an XRANGE that is
  * too long to be held is read twice: first without contents, to count it.
  *
- * The `reader` does the merge, and calls on_wake when it can go on. It *follows* once it takes live
- * events. A *position* is an event's place in the global order, and a *place* is one of the slots
- * that limit concurrent merges. A *checkpoint* is a position with the store's history, which the
- * *lineage* of restores and the buckets' *heads*, their last positions, must confirm.
+ * The `reader` does the merge, and calls on_wake when it can go on.
  *
- * ESCAN's option WHOLE ends a page between transactions, DELETIONS merges in the records of
- * deletions, and READER names the client for the status. ORDER_PENDING means that on_wake will
- * follow. */
+ * ORDER_PENDING means that on_wake will follow. */
 #include "netd/commands/order/read.h"
 
 #include <stdlib.h>
