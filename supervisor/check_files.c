@@ -1,7 +1,6 @@
-/* Checks the files that a node would read at its start, for --check-config, with the node's own
- * code and without changing anything. A bad users file or data directory fails the check. An
- * expired certificate, unusable archive credentials and leftovers of the original SierraDB are only
- * warnings, because a node starts in spite of them. */
+/* A bad users file or data directory fails --check-config. An expired certificate, unusable archive
+ * credentials and leftovers of the original SierraDB are only warnings, because a node starts in
+ * spite of them. */
 #include "supervisor/check_files.h"
 
 #include <stdio.h>

@@ -1,8 +1,5 @@
-/* Reads the `$deletions` streams of all partitions as one list, oldest first, for `sierradb
- * deletions`. Each partition has such a stream, whose events record its deletions.
- *
- * Each partition's stream is read in pages with ESCAN, and the heads of the pages are merged by
- * time, so memory stays bounded. A corrupt event fails its whole page. The page's first event is
+/* Each partition's `$deletions` is read in pages with ESCAN, and the heads of the pages are merged
+ * by time, so memory stays bounded. A corrupt event fails its whole page. The page's first event is
  * then read alone, and skipped if it is the corrupt one. Whatever is left out is named on stderr,
  * and sets `has_gaps`. */
 #include "supervisor/client/deletion_log.h"

@@ -1,11 +1,7 @@
-/* Runs `sierradb deletions`, which lists what was deleted, by whom, and whether a disk still has
- * it.
- *
- * The command first asks the node how far each replica has erased, and then prints the deletion
- * log, the events of all `$deletions` streams, in batches, oldest first. A row is a JSON object, to
- * which deletion_row_judge adds whether disks or the archive still have the content. Each row ends
- * with a command that repeats the deletion after a restore, bounded so that it spares later events.
- * The exit status is a failure if any record is missing. */
+/* `sierradb deletions` first asks the node how far each replica has erased, and then prints the
+ * events of all `$deletions` streams in batches, oldest first. Each row ends with a command that
+ * repeats the deletion after a restore, bounded so that it spares later events. The exit status is
+ * a failure if any record is missing. */
 #include "supervisor/client/deletions.h"
 
 #include <stdio.h>

@@ -1,12 +1,7 @@
-/* Runs `sierradb groups show`, which describes one consumer group: its settings, its consumers, and
- * its pending events. Those are held by a consumer, delayed, or parked, which means set aside until
- * an operator acts. It asks INFO, XINFO and XPENDING, and prints tables or one JSON object. Each
- * list shows its first rows_max rows, and counts the rest. The settings come from INFO, because
- * XGROUP CONFIG needs permission to write.
- *
- * group_target_walk pages through XPENDING, for the parked events or the others. Parked ones belong
- * to the pseudo-consumer GROUP_PARKED. search_take_row gives a row's values in the reply's order,
- * without their names. */
+/* Runs `sierradb groups show`, which lists a group's settings, its consumers, and its pending
+ * events: held by a consumer, delayed, or parked. It asks INFO, XINFO and XPENDING, and prints
+ * tables or one JSON object. Each list shows its first rows_max rows, and counts the rest. The
+ * settings come from INFO, because XGROUP CONFIG needs permission to write. */
 #include "supervisor/client/group_show.h"
 
 #include <stdio.h>

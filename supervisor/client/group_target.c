@@ -1,11 +1,9 @@
-/* The part that the `sierradb groups` commands share: it takes KEY and GROUP from the command line,
- * sends requests about that group, and walks its pending or parked events in pages of XPENDING. A
- * failed request is reported on stderr, and Redis's several errors for a missing group become one
- * message.
+/* Takes KEY and GROUP from the command line, sends requests about that group, and walks its pending
+ * or parked events in pages of XPENDING. A failed request is reported on stderr, and Redis's
+ * several errors for a missing group become one message.
  *
- * A consumer group is named by the key that it reads and its name. A *pending* event is delivered
- * but not acknowledged, and a *parked* one is a dead letter, which XPENDING lists under the
- * pseudo-consumer GROUP_PARKED. `least` and `most` bound the command's further arguments. */
+ * XPENDING lists the parked events, the dead letters, under the pseudo-consumer GROUP_PARKED.
+ * `least` and `most` bound the command's further arguments. */
 #include "supervisor/client/group_target.h"
 
 #include <stdio.h>

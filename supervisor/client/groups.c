@@ -3,10 +3,7 @@
  *
  * `retry` and `skip` first list the parked events, and change nothing unless every id that was
  * given is among them, so that they don't take an event from a worker. `rewind` refuses a number
- * that could mean several things, because a start that is too late would skip events.
- *
- * A consumer group *parks* an event that has failed for good, as a dead letter. `retry` releases it
- * for another delivery, and `skip` acknowledges it. `rewind` moves the group's start. */
+ * that could mean several things, because a start that is too late would skip events. */
 #include "supervisor/client/groups.h"
 
 #include <limits.h>

@@ -1,8 +1,7 @@
-/* Shared by the subcommands of `sierradb` that search and list, such as `find`, `streams` and
- * `events`. It connects to a node as a client, and turns the options --event, --tag, --since and
- * --until into arguments. search_run sends a command with its cursor until the cursor is 0 or there
- * are enough rows, and passes each row to the caller. Output is flushed after each page, and a slow
- * search shows its progress on a terminal. */
+/* Connects to a node as a client, and turns the options --event, --tag, --since and --until into
+ * arguments. search_run sends a command with its cursor until the cursor is 0 or there are enough
+ * rows, and passes each row to the caller. Output is flushed after each page, and a slow search
+ * shows its progress on a terminal. */
 #include "supervisor/client/search.h"
 
 #include <stdio.h>

@@ -1,9 +1,6 @@
-/* Runs `sierradb streams`, which lists streams with their lengths and last changes.
- *
- * The names come from SCAN and are sorted, or with --latest from ESTREAMS, newest first. Each
- * name's length and last event are then read in pipelined batches. A stream that has no events by
- * then is left out. A full name may begin with a *partition key* in braces, and a stream's versions
- * count from 0. */
+/* `sierradb streams` takes the names from SCAN and sorts them, or with --latest from ESTREAMS,
+ * newest first. Each name's length and last event are then read in pipelined batches. A stream that
+ * has no events by then is left out. */
 #include "supervisor/client/streams.h"
 
 #include <search.h>

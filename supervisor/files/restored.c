@@ -1,10 +1,7 @@
-/* Installs a restored store when a node starts. `sierradb archive restore` downloads into
- * DIR/.incoming, and hands the result over as DIR/.restored.
- *
- * Under the directory's lock, the node's own data is removed, but only if it never had an event;
- * otherwise the restored store is dropped with a warning. Then the buckets are moved in, and
- * meta.json last, because no node starts on buckets without it. Each move is synced and may be
- * repeated, so the next start finishes an interrupted one. */
+/* To install a restored store, the node's own data is removed under the directory's lock. If that
+ * ever had an event, the restored store is dropped with a warning instead. Then the buckets are
+ * moved in, and meta.json last, because no node starts on buckets without it. Each move is synced
+ * and may be repeated, so the next start finishes an interrupted one. */
 #include "supervisor/files/restored.h"
 
 #include <errno.h>

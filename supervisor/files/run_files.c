@@ -1,14 +1,9 @@
-/* Checks and prints the files of sorted runs, for `sierradb verify` and `sierradb dump`.
+/* A run's file is corrupt if it fails its own checks, and *outdated* if it still has the content of
+ * an event that the log has emptied. A running node may rewrite or remove a file meanwhile, so a
+ * failed check is repeated, and a missing file is no problem.
  *
- * A run is derived from sealed segments, and may hold copies of their events. A file is corrupt if
- * it fails its own checks, and *outdated* if it still has the content of an event that the log has
- * emptied. A running node may rewrite or remove a file meanwhile, so a failed check is repeated,
- * and a missing file is no problem.
- *
- * A run sorts the events of several segments by stream, as in an LSM tree. A *slice* is one
- * stream's record in it, whose items are copies of events or only their addresses. An event is
- * *emptied* when compaction has removed its erased content from the log; the caller collects those
- * beforehand, as rising ranges of sequences for each partition. */
+ * The caller collects the events that compaction has emptied beforehand, as rising ranges of
+ * sequences for each partition. */
 #include "supervisor/files/run_files.h"
 
 #include <inttypes.h>

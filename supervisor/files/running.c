@@ -1,9 +1,6 @@
-/* Lets a tool read a bucket's files although the bucket's process (bucketd) may be running.
- *
- * The tool first tries to lock the bucket's directory, which succeeds only while no bucketd runs.
+/* A tool first tries to lock the bucket's directory, which succeeds only while no bucketd runs.
  * Otherwise compaction may replace a sealed segment during the read, and its index would then seem
- * corrupt. Each replacement changes the *edition* in the segment's header. The tool therefore notes
- * the edition before it opens the index, and checks it again before it reports a mismatch. */
+ * corrupt. The tool therefore notes the segment's edition before it opens the index. */
 #include "supervisor/files/running.h"
 
 #include <errno.h>

@@ -1,6 +1,6 @@
 /* Lets a tool read a bucket's files although the bucket's process may be running. If the tool can't
  * lock that process out, compaction may replace a segment during the read. Each replacement changes
- * the *edition* in the segment's header, so the tool notes the edition first, and checks it again
+ * the edition in the segment's header, so the tool notes the edition first, and checks it again
  * before it reports a mismatch. */
 #pragma once
 

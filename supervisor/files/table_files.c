@@ -1,7 +1,5 @@
-/* Checks a bucket's lookup tables for `sierradb verify`, and prints one for `sierradb dump`. A
- * table maps hashes of event ids or tags to offsets, across several segments. Verifying calls
- * on_wrong for each table that is corrupt or outdated, unless a running node has removed it
- * meanwhile.
+/* Verifying calls on_wrong for each lookup table that is corrupt or outdated, unless a running node
+ * has removed it meanwhile.
  *
  * A table with right checksums may still lack a key. So `verify` adds up the hashes of each
  * segment's entries, and compares that with what the segment's index gives now. */

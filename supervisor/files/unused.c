@@ -1,10 +1,7 @@
-/* Clears a data directory in which nothing was ever stored, so that its node can start as an empty
- * one (node/first_start.h) or take a restored store.
- *
- * A directory counts as unused only if each log has one segment, can be read to its recorded end
- * without a problem, and has no data: no event, and unless a store replaces it, no group or prepare
- * either. Any doubt keeps the data. The check is made under the directory's lock, and the removal
- * is ordered so that the next start can finish an interrupted one. */
+/* A data directory counts as unused only if each log has one segment, can be read to its recorded
+ * end without a problem, and has no data: no event, and unless a store replaces it, no group or
+ * prepare either. Any doubt keeps the data. The check is made under the directory's lock, and the
+ * removal is ordered so that the next start can finish an interrupted one. */
 #include "supervisor/files/unused.h"
 
 #include <errno.h>

@@ -1,7 +1,6 @@
-/* Checks for `sierradb verify` that a segment's index leads to an event of the log: by its id, by
- * its stream and version, by its partition and sequence, and by each of its *terms*, the hashes of
- * its tags and type. Here `position` is the event's offset in its segment's file. A *summary*
- * covers the indexes of several segments, and only has to know the event's id, stream and terms. */
+/* Checks that a segment's index leads to an event: by its id, by its stream and version, by its
+ * partition and sequence, and by each of its terms. Here `position` is the event's offset in its
+ * segment's file. A summary only has to know the event's id, stream and terms. */
 #include "supervisor/files/verify_index.h"
 
 #include "bucketd/core/index/terms.h"

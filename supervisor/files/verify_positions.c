@@ -1,18 +1,16 @@
 /* Checks the positions in a bucket's log for `sierradb verify`, entry by entry. The rules are:
  *
  * 1. Once positions have begun, every event has one.
- * 2. A position lies in the bucket's *lane*, the share of each tick that no other bucket uses,
- *    unless the event was inherited from a divided bucket.
+ * 2. A position lies in the bucket's lane (common/position.h), unless the event was inherited from
+ *    a divided bucket.
  * 3. Positions rise.
- * 4. A position is above every position and *bound* of earlier terms. A bound is an entry by which
- *    a leader records how far it may have promised to store nothing. Inherited events are exempt:
- *    a split's copy begins a term at each restart, also between a bound and lower events that one
- *    leader of the divided bucket wrote.
+ * 4. A position is above every position and bound of earlier Raft terms. A bound is an entry by
+ *    which a leader records how far it may have promised to store nothing. Inherited events are
+ *    exempt: a split's copy begins a term at each restart, also between a bound and lower events
+ *    that one leader of the divided bucket wrote.
  *
- * A *position* is an event's place in the order of all buckets' events: a time in nanoseconds,
- * which is divided into *ticks*. A term is Raft's. The bound POSITION_OLD_END marks a term whose
- * events are inherited. `floor` is the highest position or bound when the present term began, or
- * 0 in such a term. */
+ * The bound POSITION_OLD_END marks a term whose events are inherited. `floor` is the highest
+ * position or bound when the present term began, or 0 in such a term. */
 #include "supervisor/files/verify_positions.h"
 
 void verify_positions_on_entry(struct verify_positions *positions, uint64_t term, uint64_t bound)

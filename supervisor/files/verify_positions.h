@@ -1,8 +1,6 @@
 /* Checks the positions in a bucket's log, for `sierradb verify`. The module is pure.
  *
- * Once positions have begun, every event must have one, and they must rise. Each must lie in the
- * bucket's *lane*, the positions that no other bucket uses, and above all *bounds* of earlier Raft
- * terms. A bound is an entry that records how far a leader may have promised to store nothing. */
+ * verify_positions.c lists the rules. */
 #pragma once
 
 #include "common/position.h"

@@ -1,7 +1,4 @@
-/* Finds how far a bucket's newest log segment is intact, for a tool that reads it while a node may
- * be writing to it.
- *
- * A write that is on its way to the disk looks like a corrupt one, but not for long. So if the scan
+/* A write that is on its way to the disk looks like a corrupt one, but not for long. So if the scan
  * ends in a torn batch, it is repeated after WRITE_S. The segment counts as damaged only if it is
  * then still torn at the same offset. */
 #include "supervisor/files/whole_end.h"

@@ -1,4 +1,4 @@
-/* Fits a node to the machine's limits on open files and memory. The module is pure.
+/* The rules by which a node fits the machine:
  *
  * - A node refuses to start if the limit of open files is below what its neediest process must
  *   have. Each process later divides that limit among its uses by itself.

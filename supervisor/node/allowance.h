@@ -1,5 +1,5 @@
-/* Fits a node to its *allowance*, the machine's limits on open files and memory
- * (common/resources.h). The module is pure. */
+/* Fits a node to the machine's limits on open files and memory (common/resources.h). The module is
+ * pure. */
 #pragma once
 
 #include "common/config.h"

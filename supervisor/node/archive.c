@@ -1,16 +1,13 @@
-/* The supervisor's side of archiving. It takes the reports of archived, the process that uploads
- * (*ships*) the logs of the buckets that this node leads, and answers with each one's *point*: its
- * term and how far it is committed. From both it derives the archive's metrics, and the *note* that
- * netd gossips to the other nodes.
+/* The supervisor's side of archiving. It takes the reports of archived, and answers with the term
+ * and the commit index of each bucket that this node leads. From both it derives the archive's
+ * metrics, and the *note* that netd gossips to the other nodes.
  *
  * The lag follows from the buckets' own counters, so it also grows while archived is down. So does
  * the age of the *recovery point*, the latest moment that the archive can restore, which is worked
  * out from netd's reports.
  *
- * node->children[0] is netd, and the others are buckets. A child's archived_ms is a time by which
- * the archive had all that was committed, and erasing_ms is since when an erasure has waited for
- * the archive; 0 means none. A *generation* is the store's folder in the archive. An *unborn* node
- * is empty, and begins no store until it knows that the archive has none. */
+ * A child's archived_ms is a time by which the archive had all that was committed, and erasing_ms
+ * is since when an erasure has waited for the archive; 0 means none. */
 #include "common/clock.h"
 #include "proto/roster_records.h"
 #include "supervisor/node/first_start.h"

@@ -1,9 +1,6 @@
-/* A split divides the store's buckets (parents) into more (children). Staged bucketd processes
- * build the children beside the running ones, until the cluster switches to them. A child's first
- * node is its "divider". During a split, a second archived uploads the children that this node
- * divides into the plan's next generation, a new folder of the archive, and the switch waits until
- * it has nearly caught up. So the children's first cut, a point where a restore can end, follows
- * the switch within seconds (archived/core/succession.h).
+/* During a split (split_rules.h), a second archived uploads the children that this node divides
+ * into the plan's next generation, and the switch waits until it has nearly caught up. So the
+ * children's first cut follows the switch within seconds (archived/core/succession.h).
  *
  * Invariants:
  * 1. The process starts only once the parents have a recovery point. That proves that archive.url

@@ -1,8 +1,5 @@
 /* The supervisor's part in stopping a node that has an archive. The process archived does the last
- * uploads, and reports its progress here (archived/core/stop.c has that algorithm). A *position* is
- * an event's place in the global order, and the *cut* is the position up to which the archive has
- * all buckets' events. children[0] is netd, and the others are buckets; a *released* one has given
- * up its replica.
+ * uploads, and reports its progress here (archived/core/stop.c has that algorithm).
  *
  * A stopping node wants the archive to reach a consistent cut after its last event. The supervisor
  * passes on the position that other stopping nodes wait for, and stops netd's intake if the whole

@@ -4,10 +4,7 @@
  *   bootstrap, it saves meta.json, and reloads if its processes have already started.
  * - A node follows a peer by leaving that peer's identity in DIR/.restored, and reloading.
  * - `sierradb archive restore` asks whether the node is empty, and then lets it reload. It may add
- *   a *roll call*, in which the node asks who runs at the former members' addresses.
- *
- * To *reload* is to kill the node's processes and execute the supervisor again. node->children[0]
- * is netd, and the others are buckets. */
+ *   a roll call (roll_call.h). */
 #include <unistd.h>
 
 #include "common/config_keys.h"

@@ -1,7 +1,6 @@
-/* Turns the buckets' statistics into the node's metrics of consumer groups. Each bucket that the
- * node leads has a line for its part of a group. The parts with one label are added up, and their
- * oldest pending event counts. Only the GROUP_FIGURES_MAX groups with the oldest pending events are
- * written, which bounds the number of metrics. */
+/* The buckets' parts of a consumer group are added up by their label, and their oldest pending
+ * event counts. Only the GROUP_FIGURES_MAX groups with the oldest pending events are written, which
+ * bounds the number of metrics. */
 #include "supervisor/node/group_figures.h"
 
 #include <stdlib.h>

@@ -6,12 +6,7 @@
  * - It starts a bucket's process when a leader asks this node to hold a replica, and forgets the
  *   bucket when the replica is released.
  *
- * The processes learn of a raised data format from here only after meta.json has it.
- *
- * node->children[0] is netd, and the others are buckets. A node is `listed` once it has a
- * membership list, the `roster`. `sharers` is the number of buckets that share the node's memory.
- * An *unborn* node is empty, and writes no meta.json until it knows that its archive has no
- * store. */
+ * The processes learn of a raised data format from here only after meta.json has it. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,8 +1,6 @@
-/* Runs the supervisor's *helpers*, the processes that no request depends on: the web console
- * (webd), archived, and a second archived during a split. Each is a row of `rows`, and a helper
- * that isn't configured or installed is NULL.
+/* Each helper is a row of `rows`, and one that isn't configured or installed is NULL. A split has a
+ * second archived.
  *
- * A helper is started again whenever it ends, with a backoff, until it is closed or told to finish.
  * webd starts once its port can be bound. The listening socket stays open between its processes, so
  * browsers wait instead of being refused.
  *

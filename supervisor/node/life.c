@@ -5,8 +5,7 @@
  * cancels the new start.
  *
  * A restart or a reload (launch.h) waits for nothing: it kills the processes, which is as safe as
- * any crash, and executes a program in the same process. The ports for clients stay open throughout
- * (ports.h). */
+ * any crash, and executes a program in the same process. */
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>

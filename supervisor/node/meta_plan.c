@@ -1,8 +1,7 @@
-/* Converts the plan of a split between its message and the object "split" in meta.json. A split
- * divides the store's buckets (`parents`) into more (`children`), and continues it in the next
- * generation; `nodes` lists each child's replicas. A plan from the file passes the same checks as
- * one from another process, or gives ERR_CORRUPT. A plan that doesn't belong to the directory's
- * generation is dropped. */
+/* Converts the plan of a split between its message and the object "split" in meta.json. `nodes`
+ * lists each child's replicas. A plan from the file passes the same checks as one from another
+ * process, or gives ERR_CORRUPT. A plan that doesn't belong to the directory's generation is
+ * dropped. */
 #include "supervisor/node/meta_plan.h"
 
 #include <ctype.h>

@@ -1,6 +1,5 @@
-/* Tells a service manager such as systemd the node's state, with the protocol of sd_notify(3): one
- * datagram to the Unix socket in $NOTIFY_SOCKET. Without that variable nothing is sent, and a
- * failure is only logged. */
+/* Sends one datagram to the Unix socket in $NOTIFY_SOCKET. Without that variable nothing is sent,
+ * and a failure is only logged. */
 #include "supervisor/node/notify.h"
 
 #include <errno.h>

@@ -1,11 +1,8 @@
-/* Protects users who start this program in the place of the original SierraDB, which has the same
- * name but other files and settings.
- *
- * A data directory of the original is recognised by its meta.json or a segment's magic, and is
- * refused unchanged. Three other things of the original would be ignored in silence, and so get a
- * warning: a SIERRA_ variable that names one of our keys, its configuration file unless a setting
- * was read from one of ours, and its default data directory where the user may have meant that
- * one. */
+/* A data directory of the original SierraDB is recognised by its meta.json or a segment's magic,
+ * and is refused unchanged. Three other things of the original would be ignored in silence, and so
+ * get a warning: a SIERRA_ variable that names one of our keys, its configuration file unless a
+ * setting was read from one of ours, and its default data directory where the user may have meant
+ * that one. */
 #include "supervisor/node/original.h"
 
 #include <ctype.h>

@@ -1,10 +1,5 @@
-/* Lets the supervisor tell a child process that is busy from one that hangs, while the child owes
- * it a reply. The file does no I/O itself.
- *
- * Once a second, the caller passes what the process has done. Any I/O call, or a wait for a disk,
- * resets its idle time, so a long recovery is never taken for a hang. A process that only computes
- * is charged the CPU time that it got, and one that sleeps the whole second. It hangs when that sum
- * reaches PATIENCE_IDLE_MS. */
+/* Counts a process's idle time (patience.h). The process hangs when that reaches
+ * PATIENCE_IDLE_MS. */
 #include "supervisor/node/patience.h"
 
 #include "common/bytes.h"

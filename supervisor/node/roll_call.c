@@ -1,11 +1,9 @@
-/* Runs the *roll call* of `sierradb archive restore`, which asks who runs at the addresses of the
- * archived store's members. A netd is started for that alone, and writes its result into a file in
- * memory. The command polls with an id. The node runs one roll call at a time, and keeps its result
+/* The netd that is started for a roll call writes its result into a file in memory. `sierradb
+ * archive restore` polls with an id. The node runs one roll call at a time, and keeps its result
  * until one with another id begins.
  *
- * This is the supervisor's side. A restore must not start a second store while the first still
- * runs. The result is a list of *presences*, which say what was found at each address; the command
- * judges them. A first start that might begin a second store makes a roll call, too. */
+ * The result says what was found at each address; the command judges it. A first start that might
+ * begin a second store makes a roll call, too. */
 #include "supervisor/node/roll_call.h"
 
 #include <stdlib.h>

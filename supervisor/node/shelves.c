@@ -1,14 +1,10 @@
-/* Makes and sizes the *shelves*: the shared memory in which each bucket's process keeps its read
- * cache, and from which netd reads it.
- *
- * A shelf is an anonymous file of a sealed length, with one descriptor that can write and one that
+/* A shelf is an anonymous file of a sealed length, with one descriptor that can write and one that
  * can't. It takes memory only where it is written, so its blocks tell its use. Once a second, the
  * limit for all shelves is fitted to the machine's available memory, and divided among the buckets
  * that run. If shelves can't be made, there are none, and reads ask the buckets.
  *
- * The `sharers` are the buckets among which the limit is divided. The limit stays between the
- * *assured* size, which doesn't depend on free memory, and the configured capacity. shelves_fit
- * returns true if a bucket's share has changed. */
+ * The limit stays between the assured size, which doesn't depend on free memory, and the configured
+ * capacity. */
 #include "supervisor/node/shelves.h"
 
 #include <errno.h>

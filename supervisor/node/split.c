@@ -1,8 +1,7 @@
-/* The supervisor's part in a split, which builds more buckets (children) from the present ones
- * (parents) while the node runs. split_rules.c decides, and this file acts:
+/* The supervisor's part in a split. split_rules.c decides, and this file acts:
  *
- * 1. It stores each *plan* from netd in meta.json. The plan names the nodes of each child.
- * 2. It checks its limits and its disk, and runs its *staged* replicas of the children in DIR/next.
+ * 1. It stores each plan from netd in meta.json.
+ * 2. It checks its limits and its disk, and runs its staged replicas of the children in DIR/next.
  *    If they can't go on, it reports a failure, for which the cluster cancels the plan.
  * 3. At the switch it writes meta.json and restarts. The parents then move to DIR/previous. It
  *    holds the switch while the restart would fail (launch_check), or a file is broken that the
@@ -10,8 +9,8 @@
  * 4. A thread removes DIR/next after a cancel, and DIR/previous once the children serve.
  *
  * netd acts on a plan only when split_stored brings it back, and that message names only a plan
- * that is on the disk. Staged processes run only for the newest plan: any change of it kills them.
- */
+ * that is on the disk. Staged processes run only for the newest plan: any change of it kills
+ * them. */
 #include <pthread.h>
 #include <signal.h>
 #include <sys/stat.h>

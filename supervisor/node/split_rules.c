@@ -1,14 +1,10 @@
-/* The supervisor's decisions about a split, in which *parent* buckets are replaced by more
- * *children*. The functions are pure; split.c and swap.c act on their results.
+/* The supervisor's three decisions about a split:
  *
  * - split_judge says whether a plan that arrives is ignored, stored, or switched to.
- * - split_next_chore says what the running node does next. The children are built in DIR/next, and
- *   the replaced parents wait in DIR/previous until all children serve.
+ * - split_next_chore says what the running node does next. The replaced parents wait in
+ *   DIR/previous until all children serve.
  * - swap_next_step says which rename follows a switch. It depends only on meta.json and on which
- *   directories exist, so an interrupted swap goes on like any other.
- *
- * meta.json records each of the two directories before it is created, and forgets it only after it
- * is gone. So the node never deletes a directory of that name that somebody else has made. */
+ *   directories exist, so an interrupted swap goes on like any other. */
 #include "supervisor/node/split_rules.h"
 
 #include "common/generation.h"

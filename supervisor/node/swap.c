@@ -1,6 +1,5 @@
-/* Completes a split on the disk, at the first start after it has switched meta.json to more
- * buckets. The old buckets (parents) move from DIR/buckets to DIR/previous/GENERATION, and the new
- * ones (children) from DIR/next/buckets to DIR/buckets. Tools call swap_check_complete, and refuse
+/* At the first start after a switch, the parents move from DIR/buckets to DIR/previous/GENERATION,
+ * and the children from DIR/next/buckets to DIR/buckets. Tools call swap_check_complete, and refuse
  * a directory in which that is unfinished.
  *
  * GENERATION is the id that the store has had since the switch, so each split retires its parents

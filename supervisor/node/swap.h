@@ -1,6 +1,5 @@
-/* Completes a split on the disk: once meta.json has switched to the new buckets (children), their
- * directory replaces that of the old ones (parents). The steps and their order are in
- * split_rules.h. */
+/* Completes a split on the disk: once meta.json has switched to the children, their directory
+ * replaces that of the parents. The steps and their order are in split_rules.h. */
 #pragma once
 
 #include "supervisor/node/meta.h"

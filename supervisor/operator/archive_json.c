@@ -1,13 +1,8 @@
-/* Builds the field "archive" of a node's or the cluster's status, from the nodes' notes. It shows
- * the worst case: the lowest archived position, the longest lag, and every error.
- *
- * An error of the archive doesn't count as a problem of the cluster, because a rolling restart that
+/* An error of the archive doesn't count as a problem of the cluster, because a rolling restart that
  * waits for "nothing is wrong" may be what repairs it.
  *
- * A *note* is a node's report on the buckets that it *ships*, or uploads. A bucket's position is
- * the point in the global order up to which the archive has its events, so the lowest one is the
- * *cut* that a restore would reach. The *recovery point* is the time up to which that has all
- * events. To *scrub* is to read the uploaded objects back. */
+ * A bucket's position is the one up to which the archive has its events, so the lowest one is the
+ * cut that a restore would reach. */
 #include "supervisor/operator/archive_json.h"
 
 #include <inttypes.h>

@@ -1,9 +1,8 @@
 /* Runs `sierradb cluster add`, `remove`, `keep`, `autoreplace` and `rebalance`.
  *
- * Each sends one change_req to the local supervisor; the nodes do the work, also without the
- * command. `add` then prints how to start the next node. `remove` polls the cluster's status until
- * the node is known to hold nothing (leaving.c), and fails if the removal is undone or the local
- * node stops answering. */
+ * Each sends one change_req. `add` then prints how to start the next node. `remove` polls the
+ * cluster's status until the node is known to hold nothing (leaving.c), and fails if the removal is
+ * undone or the local node stops answering. */
 #include "supervisor/operator/change.h"
 
 #include <stdio.h>

@@ -1,7 +1,7 @@
-/* Converts input that arrives in pieces to UTF-8. A byte order mark selects UTF-8 or UTF-16, and is
- * dropped. Without one, a zero among the first two bytes shows UTF-16, since JSON begins with ASCII
- * (RFC 4627). A character that is cut between two pieces waits for its rest. A broken one becomes a
- * lone surrogate, which isn't valid UTF-8, so it doesn't pass unnoticed. */
+/* A byte order mark selects UTF-8 or UTF-16 for the input, and is dropped. Without one, a zero
+ * among the first two bytes shows UTF-16, since JSON begins with ASCII (RFC 4627). A character that
+ * is cut between two pieces waits for its rest. A broken one becomes a lone surrogate, which isn't
+ * valid UTF-8. */
 #include "supervisor/operator/encoding.h"
 
 #include "common/utf8.h"

@@ -1,7 +1,6 @@
-/* Parses the section `groups` of INFO for the command line, and prints a group as JSON or as a
- * shell's arguments. A group's line looks like
- * "group0:key=$ce-order,name=billing,consumers=2,lag=3". Its values are percent-encoded, so they
- * contain no separator, and a missing field counts as empty or 0. */
+/* A group's line in INFO looks like "group0:key=$ce-order,name=billing,consumers=2,lag=3". Its
+ * values are percent-encoded, so they contain no separator, and a missing field counts as empty or
+ * 0. */
 #include "supervisor/operator/group_list.h"
 
 #include <ctype.h>

@@ -1,6 +1,4 @@
-/* Checks JSON against RFC 8259's grammar and finds the values in it, without converting them.
- * Payloads thus pass through an import byte for byte, whereas a library would round or refuse large
- * numbers. The scanner is a recursive descent of at most DEPTH_MAX levels. After a failure it tells
+/* The scanner of JSON is a recursive descent of at most DEPTH_MAX levels. After a failure it tells
  * the column, and what it expected there. */
 #include "supervisor/operator/json_text.h"
 

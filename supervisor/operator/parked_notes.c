@@ -1,7 +1,6 @@
-/* Writes the notes of `status` and `cluster status` on consumer groups with parked events, which no
- * consumer gets until an operator acts. The counts come from the local buckets' statistics, added
- * up by group, or from INFO for the whole cluster. The first NOTES_MAX groups each get a note with
- * the commands to run, and the rest are counted. */
+/* The counts of parked events come from the local buckets' statistics, added up by group, or from
+ * INFO for the whole cluster. The first NOTES_MAX groups each get a note with the commands to run,
+ * and the rest are counted. */
 #include "supervisor/operator/parked_notes.h"
 
 #include "common/cli/text.h"

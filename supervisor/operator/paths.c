@@ -1,7 +1,6 @@
-/* Refuses arguments that Linux would take for a local path although the user means something else:
- * a URL, HOST:PATH, an unexpanded ~, or -. A backup would otherwise land on this machine unnoticed.
- * If such a file exists already, paths_check only warns. Messages never quote the argument, because
- * a URL may hold a password. */
+/* Refuses arguments that only look like a local path, since a backup would otherwise land on this
+ * machine unnoticed. If such a file exists already, paths_check only warns. Messages never quote
+ * the argument, because a URL may hold a password. */
 #include "supervisor/operator/paths.h"
 
 #include <ctype.h>

@@ -1,13 +1,8 @@
-/* Keeps sequences unchanged when `sierradb append` imports a copy of a store.
+/* For its placeholders, an import tracks where the imported lines of each partition end, and where
+ * the store ended.
  *
- * Each line of `$deletions` is stored as a *placeholder*, an erased event that deletes nothing, so
- * that the later events keep their sequences and checkpoints stay valid. It must come directly
- * after the line before it in its partition. So this file tracks, for each partition, where the
- * imported lines end and where the store ended. If the store has gone on further, the placeholder
- * is only looked up, and counts as left out unless an earlier run has stored it.
- *
- * `$deletions` is the stream in which each partition records its deletions, so those records take
- * up sequences too. A *line* is one exported event. */
+ * If the store has gone on further, the placeholder is only looked up, and counts as left out
+ * unless an earlier run has stored it. */
 #include "supervisor/operator/placeholders.h"
 
 #include <stdlib.h>

@@ -1,8 +1,7 @@
-/* Logs the command line in to the node that --connect names, with HELLO. The password comes from
- * --password-file, REDISCLI_AUTH or the terminal: never from the command line, which every user of
- * the machine can read. The terminal is asked if there is no password yet, and --user is given or
- * the node replies NOAUTH. remote_log_in returns ERR_INVALID for a refused login, and explains any
- * error in `why`. */
+/* Logs in with HELLO. The password comes from --password-file, REDISCLI_AUTH or the terminal: never
+ * from the command line, which every user of the machine can read. The terminal is asked if there
+ * is no password yet, and --user is given or the node replies NOAUTH. remote_log_in returns
+ * ERR_INVALID for a refused login, and explains any error in `why`. */
 #include "supervisor/operator/remote.h"
 
 #include <fcntl.h>

@@ -1,7 +1,6 @@
-/* Prints the commands that repeat a deletion, as redis-cli reads them from its input. An erasure is
- * always bounded by versions, so it can't hit later events, and a long list of ids becomes several
- * XDELs. Commands are separated by "; ". A name is quoted where necessary, with its semicolons
- * escaped, so the output can be split at each semicolon. */
+/* The command that repeats an erasure is always bounded by versions, so it can't hit later events,
+ * and a long list of ids becomes several XDELs. A name is quoted where necessary, with its
+ * semicolons escaped, so the output can be split at each semicolon. */
 #include "supervisor/operator/repeat.h"
 
 #include <inttypes.h>

@@ -1,12 +1,9 @@
-/* Handles scheduled events in the lines of `sierradb tail` and `sierradb append`.
+/* An export shows a schedule's due time. An import tracks the streams whose last line is a
+ * schedule, and those whose last retention setting is in force, and warns of both in the end.
  *
- * An export shows a schedule's due time. An import stores the event without its timer, and doesn't
- * apply XCFGSET's retention settings either. So it tracks the streams whose last line is a
- * schedule, and those whose last setting is in force, and warns of both in the end.
- *
- * A *schedule* is an event of the type $scheduled with a due time, at which the store appends a
- * copy of it with the type `due_name`. A later event in its stream ends the wait. Retention
- * settings appear in an export as records of `$deletions`, the deletion log. */
+ * A schedule is an event of the type $scheduled, whose copy will have the type `due_name`. A later
+ * event in its stream ends the wait. Retention settings appear in an export as records of
+ * `$deletions`, the deletion log. */
 #include "supervisor/operator/schedules.h"
 
 #include <jansson.h>

@@ -1,14 +1,10 @@
-/* Turns the arguments of `sierradb tail` into the events to print.
+/* If all arguments of `sierradb tail` are plain names, the selection is a list of streams. A
+ * pattern, a key such as $ce-order, --all, --after or --since makes it a filter over all events
+ * instead (`of_all`), which is packed as the arguments MATCH, EVENT and TAGS for the server.
+ * Combinations that can't be followed are refused, and those that probably match nothing get a
+ * warning.
  *
- * If all arguments are plain names, the selection is a list of streams. A pattern, a key such as
- * $ce-order, --all, --after or --since makes it a filter over all events instead (`of_all`), which
- * is packed as the arguments MATCH, EVENT and TAGS for the server. A word is a pattern if it has *,
- * ? or [ without a backslash. Combinations that can't be followed are refused, and those that
- * probably match nothing get a warning.
- *
- * The *ordered* keys read across streams: $all, or $ce-, $et- and $tag- with a category, an event
- * type or a tag, which is the key's `name`. The category `order` has the streams whose names start
- * with `order-` or `order:`. A name may begin with a *partition key* in braces. */
+ * The category `order` has the streams whose names start with `order-` or `order:`. */
 #include "supervisor/operator/selection.h"
 
 #include <stdio.h>

@@ -1,7 +1,6 @@
-/* Shows the newest plan of a split, which gives a running store more buckets, as the JSON object
- * that `cluster status --json`, `cluster buckets` and the console use. The generations, which name
- * the old and the new buckets' folders in the archive, appear only if the store has one. Scripts
- * rely on the keys: none may be renamed or left out. */
+/* Builds the JSON object of a split's plan. The generations, which name the old and the new
+ * buckets' folders in the archive, appear only if the store has one. Scripts rely on the keys: none
+ * may be renamed or left out. */
 #include "supervisor/operator/split_json.h"
 
 #include "common/assert.h"

@@ -1,12 +1,10 @@
-/* Runs `sierradb status` and `sierradb cluster status`. It asks a node's supervisor, through the
- * control socket or with --connect through netd, turns the reply into JSON, and prints that as it
- * is or as tables. It adds notes on consumer groups with parked events (dead letters).
+/* Asks a node's supervisor for the status, through the control socket or with --connect through
+ * netd, turns the reply into JSON, and prints that as it is or as tables. It adds notes on consumer
+ * groups with parked events (dead letters).
  *
  * With --wait it asks repeatedly, each time on a new connection, because the node may start or
- * restart meanwhile. The wait ends when the cluster is *settled*: it reports no problem, and no
- * replica is moving. It may *linger* a little longer while leaders are about to move. The exit
- * status is then 0 if it has settled, EXIT_TIMED_OUT if it still replies but hasn't, and otherwise
- * 1. */
+ * restart meanwhile. The exit status is then 0 if the cluster has settled (status_wait.c),
+ * EXIT_TIMED_OUT if it still replies but hasn't, and otherwise 1. */
 #include "supervisor/operator/status_run.h"
 
 #include <stdio.h>

@@ -1,10 +1,7 @@
-/* `sierradb verify [DIR]` reads a whole data directory or backup, and prints what it found, as a
- * table or as JSON. It changes nothing, and may run beside a node.
- *
- * It reads meta.json, checks a backup's SHA256SUMS, and lets verify_bucket check each bucket's
- * files. If there are problems, it says what each bucket would do after a start. The exit status is
- * 0 if all is well, 1 for problems, and 2 if the check couldn't be made, also because a split has
- * switched to more buckets meanwhile. */
+/* `sierradb verify [DIR]` reads meta.json, checks a backup's SHA256SUMS, and lets verify_bucket
+ * check each bucket's files. If there are problems, it says what each bucket would do after a
+ * start. The exit status is 0 if all is well, 1 for problems, and 2 if the check couldn't be made,
+ * also because a split has switched to more buckets meanwhile. */
 #include "supervisor/operator/verify.h"
 
 #include <dirent.h>
