@@ -1,9 +1,6 @@
-/* Keeps the history of the console's charts in DIR/figures, a file of fixed size.
- *
- * The last hour, day and week are each a ring of *slots*, which add up the samples of one step of
- * time. A slot has its start time, so one from an earlier lap is recognised. *Marks* note events
- * such as restarts, and a new one replaces the oldest. A changed record is written over its old
- * bytes without a sync, and one whose CRC is wrong is dropped at the next start. */
+/* A slot of the history has its start time, so one from an earlier lap of its ring is recognised. A
+ * new mark replaces the oldest. A changed record is written over its old bytes without a sync, and
+ * one whose CRC is wrong is dropped at the next start. */
 #include "webd/past.h"
 
 #include <errno.h>

@@ -1,5 +1,4 @@
-/* Waits for a new TLS certificate for the console. Once a second it checks whether the files have
- * changed, and returns only when they hold a usable certificate with its key. A bad one is logged
+/* Returns only when the changed files hold a usable certificate with its key. A bad one is logged
  * and waited out, and a temporary error is retried. At the start of the process, while its opener
  * is direct, the supervisor's copy stands in for a bad one. */
 #include "webd/renewal.h"
