@@ -67,9 +67,8 @@ void settings_of_bucket(const struct config *c, const struct child_args *args, u
     ASSERT(expected == NULL); /* the configuration was checked */
 }
 
-/* A staged replica is the copy of a child bucket that a split builds while its parent still serves.
- * It serves no reads, and the node's caches belong to the parents. It bootstraps like a bucket of a
- * new cluster, whose nodes are those of the split's plan. */
+/* A staged replica serves no reads, and the node's caches belong to the parents. It bootstraps like
+ * a bucket of a new cluster, whose nodes are those of the split's plan. */
 void settings_stage(const struct msg_split_plan *plan, struct bucket_config *config)
 {
     const struct placement nodes = split_nodes(plan, config->bucket);

@@ -10,8 +10,7 @@
 /* `open_files` is the process's limit of open files. */
 void settings_of_bucket(const struct config *c, const struct child_args *args, uint64_t open_files,
                         struct bucket_config *ret_config);
-/* Adapts the settings for a staged replica, which is a replica of a child bucket that a split is
- * building. `config->bucket` must be the child's number. */
+/* Adapts the settings for a split's staged replica. `config->bucket` must be the child's number. */
 void settings_stage(const struct msg_split_plan *plan, struct bucket_config *config);
 /* Enables the features that the data directory's new format allows. */
 void settings_on_format(struct bucket *bucket, const struct config *c, uint64_t format);

@@ -1,7 +1,5 @@
-/* Writes and reads JSON strings. Writing escapes all control characters, including DEL and C1, so
- * the result is safe on a terminal. Bytes that aren't UTF-8 are refused, or written as
- * {"hex":"..."}. Reading joins surrogate pairs, and copies an invalid escape as it is and reports
- * it. */
+/* Writes and reads JSON strings. The control characters that writing escapes include DEL and C1.
+ * Reading joins surrogate pairs. */
 #include "common/json_quote.h"
 
 #include "common/utf8.h"

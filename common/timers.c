@@ -1,6 +1,5 @@
-/* Intrusive timers in a binary min-heap by time. Each timer knows its place in the heap, counted
- * from 1, with 0 for one that isn't set. So setting, moving and cancelling (a time of UINT64_MAX)
- * take O(log n). A timer is removed before it fires, so its callback may set it again. */
+/* The heap is a binary min-heap by time. Each timer knows its place in it, counted from 1, with 0
+ * for one that isn't set. A timer is removed before it fires, so its callback may set it again. */
 #include "common/timers.h"
 
 static void settle(struct timers *timers, struct timer *timer);

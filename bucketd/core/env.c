@@ -87,8 +87,7 @@ static void on_done(struct job *job)
     job->done(job);
 }
 
-/* The job is discarded if no bucket is attached, because nothing would call env_resume_jobs.
- * Returns true if the caller should log a warning. */
+/* The job is discarded if no bucket is attached, because nothing would call env_resume_jobs. */
 bool env_retry_job(struct env *env, struct job *job, enum err err)
 {
     if (env->core.reached == NULL) {
@@ -167,9 +166,8 @@ bool env_jobs_use_index(const struct env *env, uint64_t segment)
 
 /* --- replies --- */
 
-/* A frame (all that a link gets in one turn) may be lost on its way to another node, so each one
- * repeats `reached`. While that is 0, the netd may be of a version that doesn't know the
- * message. */
+/* A frame may be lost on its way to another node, so each one repeats `reached`. While that is 0,
+ * the netd may be of a version that doesn't know the message. */
 struct buf *env_reply_to(struct env *env, uint32_t link)
 {
     const struct env_core *core = &env->core;

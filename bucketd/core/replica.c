@@ -144,8 +144,7 @@ static bool is_read(void *ctx)
            bucket->events.gate.held.count > 0;
 }
 
-/* Lost locks of two-phase commits (`holds`) and lost consumer groups (`ledger`) need a repair
- * too. */
+/* Lost holds and lost consumer groups need a repair too. */
 static bool needs_repair(void *ctx)
 {
     const struct bucket *bucket = ctx;

@@ -22,8 +22,6 @@ static uint64_t after(uint64_t since_ns, uint64_t ns)
     return since_ns != 0 ? since_ns + ns : UINT64_MAX;
 }
 
-/* `awaited_ns` and `reading_ns` are when the oldest wait of the log, and the oldest read, began.
- * Returns when the verdict may change next, or UINT64_MAX. */
 uint64_t stalls_turn(struct stalls *stalls, uint64_t awaited_ns, uint64_t reading_ns,
                      uint64_t now_ns)
 {

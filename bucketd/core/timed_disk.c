@@ -12,7 +12,6 @@ void timed_disk_init(struct timed_disk *timed, struct env *env)
     *timed = (struct timed_disk){.disk = {.ops = &timed_ops}, .env = env};
 }
 
-/* Returns when the oldest running read began, or `now_ns` if none runs. */
 uint64_t timed_disk_reading_ns(const struct timed_disk *timed, uint64_t now_ns)
 {
     uint64_t oldest_ns = now_ns;

@@ -5,11 +5,7 @@
  * has such an entry. The cost is that of the log's end from the cut's segment on.
  *
  * Every entry on the way is verified. A corrupt or missing one gives ERR_CORRUPT, never a cut at
- * the wrong place.
- *
- * The search covers the entries after `after_idx`, up to `last_idx` in the segment `segment`. The
- * result's `last` is the last entry to keep, or has the index 0 if none was found. `on_beyond` is
- * told of each transaction and prepare above the position. */
+ * the wrong place. */
 #include "bucketd/readonly/cut_point.h"
 
 #include "bucketd/core/log/entries.h"

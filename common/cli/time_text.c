@@ -1,8 +1,4 @@
-/* Parses and prints the times of the command line, as milliseconds since 1970.
- *
- * time_text_parse takes ISO 8601 with a zone. time_text_parse_moment also takes an age such as 10m,
- * or a date and time without a zone, which is local. A date that doesn't exist is refused. Times
- * are printed in this machine's zone. */
+/* Parses and prints the times of the command line. A date that doesn't exist is refused. */
 #include "common/cli/time_text.h"
 
 #include <stdio.h>
@@ -92,7 +88,6 @@ bool time_text_parse_option(const char *option, const char *text, uint64_t now_m
     return false;
 }
 
-/* Parses a position in the global order of events, given as a number or as the id MS-N. */
 bool time_text_parse_position(const char *text, uint64_t *ret_position)
 {
     const char *dash = strchr(text, '-');

@@ -10,8 +10,6 @@
 
 static void pop_events(struct derived *derived, uint64_t from_idx);
 
-/* Recovery is about to replay `segment`, which follows the entry `before`. The snapshots give the
- * state up to there. */
 void derived_on_begin(struct derived *derived, uint64_t segment, const struct wal_point *before)
 {
     ledger_begin(derived->ledger, segment, before);
@@ -48,7 +46,6 @@ void derived_on_entry(struct derived *derived, const struct wal_entry *entry)
     *derived->stored += entry->head->count;
 }
 
-/* Passes on the log's last entry, which the leader has just appended. */
 void derived_on_written(struct derived *derived)
 {
     const struct wal *wal = derived->wal;

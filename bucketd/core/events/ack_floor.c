@@ -26,8 +26,7 @@ static const struct chain *next_chain(const struct ack_floor *floor, const struc
 }
 
 /* Finds how far the groups have read: floor->version for those on the stream, and floor->sequence
- * for the ordered ones. UINT64_MAX means that there is none. ERR_READ: corruption has lost the
- * groups. */
+ * for the ordered ones. UINT64_MAX means that there is none. */
 enum err ack_floor_begin(struct events *events, struct ack_floor *floor)
 {
     floor->groups = ledger_newest(events->derived->ledger, events->env->ops->now_ns(events->env));
@@ -62,8 +61,7 @@ bool ack_floor_keeps_schedule(struct events *events, uint32_t partition, struct 
     return timer_table_schedule(table, partition, stream) != NULL;
 }
 
-/* Lowers *end to the first needed version from `first` on. The versions from `stored` on belong to
- * the current transaction, so they can't be read yet. */
+/* The versions from `stored` on belong to the current transaction, so they can't be read yet. */
 enum err ack_floor_limit(struct events *events, const struct ack_floor *floor, uint64_t first,
                          uint64_t stored, uint64_t *end)
 {
@@ -128,8 +126,6 @@ static enum err limit_by_chain(struct events *events, const struct chain *chain,
     return err;
 }
 
-/* Moves *pending to the chain's first event at or after the stream's next event in `versions`, or
- * to NULL. */
 enum err ack_floor_leap(struct events *events, const struct chain *chain,
                         struct bisection *versions, const struct pending **pending)
 {
@@ -145,8 +141,6 @@ enum err ack_floor_leap(struct events *events, const struct chain *chain,
     return ERR_OK;
 }
 
-/* Tells whether one version is needed. It may be pending in the group `acknowledging`, which
- * acknowledges it in the same request. */
 enum err ack_floor_keeps_event(struct events *events, const struct ack_floor *floor,
                                uint64_t version, uint64_t stored, const struct group *acknowledging,
                                bool *ret_is_needed)

@@ -34,8 +34,6 @@ enum err evicted_find_setting(struct events *events, const struct stream_ref *st
     return ERR_OK;
 }
 
-/* Finds the id for the next eviction. ERR_NOTFOUND: all generations are used, so the setting stays
- * in memory. */
 enum err evicted_find_free_id(struct events *events, const struct stream_ref *stream,
                               struct uuid *ret_id)
 {

@@ -74,8 +74,6 @@ void skips_end(struct partitions *partitions, const struct reader *reader, struc
              reader->cost >= partitions->skips_cost * (reader->yielded + 1));
 }
 
-/* Opens a gap at each partition's end for a consumer group's filter, so that its reads needn't
- * examine the events that arrive and don't pass. */
 void skips_open_for_group(struct partitions *partitions, struct span words)
 {
     struct filter *filter;

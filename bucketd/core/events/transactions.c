@@ -12,9 +12,8 @@ void transactions_on_request(struct appends *appends, uint32_t link, const struc
         append_retry_waiting(appends);
 }
 
-/* Returns when it needs the next turn. `retry_ns` is the time for retrying a settlement, or 0, and
- * `look_ns` that for checking the prepares' ages. `stalled` says that a request waits for the log
- * or the disk. */
+/* `retry_ns` is the time for retrying a settlement, or 0, and `look_ns` that for checking the
+ * prepares' ages. `stalled` says that a request waits for the log or the disk. */
 uint64_t transactions_turn(struct appends *appends, uint64_t now_ns)
 {
     struct transactions *transactions = appends->transactions;

@@ -44,9 +44,7 @@ static bool ends_in_schedule(struct events *events, uint32_t partition,
                : ack_floor_keeps_schedule(events, partition, stream->stream);
 }
 
-/* Decides for the transaction's i-th event, and takes its asks off the list. Returns false if the
- * request has failed, or must wait for the disk. An `approximate` ask (XADD with ~) never fails for
- * a MINID that is a time. */
+/* An `approximate` ask (XADD with ~) never fails for a MINID that is a time. */
 bool trims_apply(struct events *events, uint32_t link, const struct msg_append_req *req, uint32_t i,
                  struct span *asks, struct tx_stream *stream)
 {

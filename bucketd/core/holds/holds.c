@@ -310,8 +310,6 @@ struct hold *holds_of_claim(const struct holds *holds, const struct claim *claim
     return NULL;
 }
 
-/* The next four functions serve reads, which wait for a hold whose events they might miss. They
- * return its prepare's index, or 0. */
 uint64_t holds_part_of_key(const struct holds *holds, const struct uuid *partition_key)
 {
     return part_of(holds, &(struct claim){.kind = CLAIM_KEY, .id = *partition_key});

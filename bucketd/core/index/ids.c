@@ -9,7 +9,6 @@
 static enum err list(struct index_file *file,
                      void (*each)(void *ctx, uint64_t hash, uint32_t offset), void *ctx);
 
-/* *ret_bits is how many top bits of each hash are known. The others are 0. */
 enum err index_list_ids(struct disk *disk, const struct format_salt *salt,
                         void (*each)(void *ctx, uint64_t hash, uint32_t offset), void *ctx,
                         uint32_t *ret_bits)

@@ -357,8 +357,6 @@ bool index_names_next(struct index_names *names, struct index_name *ret_name)
     return true;
 }
 
-/* Returns where the next set stretch after that of `position` begins, or UINT64_MAX. Backwards, it
- * returns where the previous one ends, or 0. */
 uint64_t stretches_next(const struct stretches *stretches, uint32_t position, bool backward)
 {
     const uint64_t own = position / stretches->bytes, one = 1;

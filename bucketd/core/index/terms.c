@@ -133,10 +133,9 @@ enum err index_term_at(struct index *index, uint32_t number, uint64_t *ret_term,
     return err;
 }
 
-/* Finds the list's first position at or after `from`, or backwards its last one at or before. The
- * search starts at list->at, where the last one has ended. It narrows [low, high) down to the first
- * position at or above `bound`. The steps double until one has passed that position. All further
- * ones would leave the range, which is halved instead. */
+/* The search narrows [low, high) down to the first position at or above `bound`. The steps double
+ * until one has passed that position. All further ones would leave the range, which is halved
+ * instead. */
 enum err index_seek_term(struct index *index, struct term_list *list, uint32_t from, bool backward,
                          uint32_t *ret_position)
 {

@@ -123,8 +123,6 @@ static struct varint_reader body_of(struct span record, enum entry_kind kind)
     return at;
 }
 
-/* Returns the most bytes that settling this prepare adds to the log, which reserves that much disk
- * space meanwhile. */
 uint64_t prepare_settle_bound(const struct prepare *prepare)
 {
     const uint64_t batches = 1024; /* batch headers, the settled entry, a bound and a new term */

@@ -85,7 +85,6 @@ enum err snapshot_read(struct disk *disk, const struct format_salt *salt,
     return err == ERR_TRUNCATED ? ERR_CORRUPT : err;
 }
 
-/* Considers the segments below `end`. The newest two files are passed over first. */
 void snapshot_prune(struct disk *disk, const char *name, uint64_t end)
 {
     char path[PATH_LEN_MAX];
@@ -112,8 +111,6 @@ void snapshot_remove(struct disk *disk, const char *name, uint64_t segment)
     (void)err; /* The disk has logged it, and only space is lost. */
 }
 
-/* Returns ERR_INVALID if the segment doesn't begin at replay->before, the entry that it must
- * follow. */
 enum err snapshot_replay(struct disk *disk, const struct wal_config *config, uint64_t segment,
                          const struct snapshot_replay *replay, struct wal_scan_result *ret_result)
 {

@@ -63,8 +63,8 @@ struct merge_pace {
 };
 
 void merge_pace_init(struct merge_pace *pace, uint64_t even_bytes_per_s);
-/* Measures the rate of appends by the log's growth. Call it in each event-loop iteration. Returns
- * when it needs the next call, or UINT64_MAX. */
+/* Measures the rate of appends by the log's growth. Call it in each turn. Returns when it needs the
+ * next call, or UINT64_MAX. */
 uint64_t merge_pace_turn(struct merge_pace *pace, uint64_t now_ns, uint64_t log_bytes);
 
 static inline void merge_pace_set_backlog(struct merge_pace *pace, enum merge_class which,

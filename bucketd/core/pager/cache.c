@@ -93,8 +93,6 @@ struct span cache_look(struct cache *cache, uint64_t segment, uint64_t block, ui
     return span_of(frame->bytes, frame->known);
 }
 
-/* Returns a counter of the calls that may free or replace bytes. Readers drop their pointers into
- * the cache when it has risen. */
 uint64_t cache_changes(const struct cache *cache)
 {
     return cache->changes;
@@ -122,8 +120,6 @@ void cache_put(struct cache *cache, uint64_t segment, uint64_t block, const void
         fill(frame, 0, bytes, len);
 }
 
-/* Adds bytes that this process has appended to the log. A block takes them only if they begin it,
- * or directly follow its known bytes. */
 void cache_extend(struct cache *cache, uint64_t segment, uint64_t offset, const void *bytes,
                   size_t len)
 {

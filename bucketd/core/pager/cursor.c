@@ -33,8 +33,7 @@ void cursor_release(struct page_cursor *cursor)
     buf_release(&cursor->assembled);
 }
 
-/* Looks up the places of the reader's next records in advance, so that their misses in the CPU's
- * cache overlap. */
+/* The places are looked up in advance, so that their misses in the CPU's cache overlap. */
 void cursor_expect(struct pager *pager, struct page_cursor *cursor, uint64_t segment,
                    const uint32_t *offsets, unsigned count)
 {
@@ -51,8 +50,6 @@ void cursor_expect(struct pager *pager, struct page_cursor *cursor, uint64_t seg
     }
 }
 
-/* Returns the cached bytes from the offset on, but only if the record there has passed its checksum
- * before. Otherwise the span is empty. */
 struct span cursor_move(struct pager *pager, struct page_cursor *cursor, uint64_t segment,
                         uint64_t offset)
 {

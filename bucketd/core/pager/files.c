@@ -23,9 +23,8 @@ uint32_t files_room(uint64_t most)
     return (uint32_t)max_u64(min_u64(most / WAYS, SETS_MAX), 1) * WAYS;
 }
 
-/* Returns the path's entry, whose handle is NULL until the caller opens the file. A file has
- * separate entries for sequential and for random reads, because it is opened differently for
- * them. */
+/* The handle is NULL until the caller opens the file. A file has separate entries for sequential
+ * and for random reads, because it is opened differently for them. */
 struct paged_file *files_find(struct pager *pager, const char *path, bool sequential)
 {
     if (pager->files == NULL) {

@@ -137,8 +137,6 @@ void pager_enter(struct pager *pager, struct pager_wait *wait)
         drop_extents(wait, KEEP_NONE);
 }
 
-/* `waits` says that the attempt has missed. `has_followers` says that the work has also read ahead
- * for other work. */
 void pager_leave(struct pager *pager, bool waits)
 {
     struct pager_wait *wait = pager->attempt;
@@ -160,8 +158,6 @@ void pager_leave(struct pager *pager, bool waits)
     start_jobs(pager);
 }
 
-/* pager_begin_repeated and pager_end_repeated bracket work that each attempt repeats as a whole, so
- * progress that is reported in between doesn't count. */
 uint32_t pager_begin_repeated(struct pager *pager)
 {
     if (pager->attempt == NULL)

@@ -94,7 +94,7 @@ static uint32_t find_ready(struct raft *raft, uint64_t now,
 
 /* Tells whether the peer keeps its log, and has said so after the last moment at which it could be
  * told to go, by an earlier leader or by this one. `echoed` is the last of this replica's
- * heartbeats (ticks) that the peer has confirmed. */
+ * heartbeats that the peer has confirmed. */
 static bool stays(const struct raft *raft, const struct peer *peer)
 {
     return is_kept(peer) && peer->term == wal_term(raft->log) && peer->echoed > peer->unwanted_tick;

@@ -46,8 +46,6 @@ static bool read_wanted(const struct msg_wanted *m, struct wanted *ret_wanted)
     return wanted.count > 0;
 }
 
-/* Returns whether a node's message may be processed. birth_admit refuses a replica whose log was
- * bootstrapped independently of this one. */
 bool raft_admit(struct raft *raft, uint32_t node, const struct msg *msg)
 {
     if (msg->tag == TAG_tick && !raft_is_alone(raft) &&

@@ -77,8 +77,6 @@ static void begin_round(struct rounds *rounds, uint64_t last_idx, uint64_t now)
     }
 }
 
-/* Runs in each event-loop iteration of a leader. Returns when a waiting round is due, or
- * UINT64_MAX. */
 uint64_t rounds_turn(struct raft *raft, uint64_t now)
 {
     struct rounds *rounds = &raft->leading.rounds;
@@ -98,8 +96,6 @@ uint64_t rounds_turn(struct raft *raft, uint64_t now)
     return due_ns;
 }
 
-/* Returns true if all unsynced entries wait for the next round, so that the leader postpones its
- * own sync too. */
 bool raft_gathers(const struct raft *raft)
 {
     const struct rounds *rounds = &raft->leading.rounds;

@@ -86,7 +86,6 @@ enum err purge_open(const struct purge_task *task, struct disk *disk, struct pur
     return ERR_OK;
 }
 
-/* Works on whole batches, until PIECE_BYTES are read. *ret_bytes counts those read and written. */
 enum err purge_piece(struct purge *purge, enum purge_pass *ret_pass, uint64_t *ret_bytes)
 {
     struct rewrite *rewrite = purge->task.rewrite;

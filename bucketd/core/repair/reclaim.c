@@ -93,9 +93,7 @@ void reclaim_release(struct reclaim *reclaim)
     buf_release(&reclaim->open);
 }
 
-/* Runs in each event-loop iteration, and returns when it needs the next one. `gives_way` ends the
- * round, for a repair or a log that takes no entries. deletions->newer counts the logged deletions
- * since the last round began. */
+/* deletions->newer counts the logged deletions since the last round began. */
 uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
 {
     const struct deletions *deletions = reclaim->config.deletions;
@@ -164,10 +162,10 @@ static void begin_round(struct reclaim *reclaim)
     begin_scope(reclaim);
 }
 
-/* Chooses the first segment of the scope, which is the segments that the round must plan. Trimmed
- * events in the log's newest segment had to wait, whenever they were trimmed. A round with trims
- * therefore plans all segments since the last such round. A round that minds tags needs all trims
- * since the last round with erasures, including those that rounds in between have left. */
+/* Chooses the first segment of the scope. Trimmed events in the log's newest segment had to wait,
+ * whenever they were trimmed. A round with trims therefore plans all segments since the last such
+ * round. A round that minds tags needs all trims since the last round with erasures, including
+ * those that rounds in between have left. */
 static void begin_scope(struct reclaim *reclaim)
 {
     struct deletions *deletions = reclaim->config.deletions;
@@ -351,8 +349,7 @@ static void plan(struct reclaim *reclaim, uint64_t now)
     }
 }
 
-/* find_scope and plan_some fail only with ERR_AGAIN: an index page must come from the disk, and the
- * step is repeated then. */
+/* find_scope and plan_some fail only with the pager's ERR_AGAIN. */
 static enum err find_scope(struct reclaim *reclaim)
 {
     struct segments *segments = reclaim->config.segments;

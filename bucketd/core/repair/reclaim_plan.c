@@ -36,9 +36,9 @@ bool reclaim_plan_next_version(struct reclaim *reclaim)
 
 enum err reclaim_plan_next_stream(struct reclaim *reclaim)
 {
-    /* While `back_end` is set, the round revisits earlier segments only to empty their prepares,
-     * the copies of events from two-phase commits. Such a segment keeps its own trimmed events.
-     * Emptying those would need their prepares gone, and so on to the log's start. */
+    /* While `back_end` is set, the round revisits earlier segments only to empty their prepares.
+     * Such a segment keeps its own trimmed events. Emptying those would need their prepares gone,
+     * and so on to the log's start. */
     if (reclaim->back_end > 0 || !scope_has(&reclaim->scope, reclaim->cursor.segment))
         return ERR_NOTFOUND;
     const enum err err = segments_next_stream(reclaim->config.segments, &reclaim->cursor);
@@ -88,7 +88,7 @@ static enum err plan_stream(struct reclaim *reclaim)
     below = min_u64(below, end);
     if (below > from && erased <= from && sample_versions(reclaim, below - from) == ERR_AGAIN)
         return ERR_AGAIN;
-    /* The stream `$deletions` logs the deletions, and nobody can delete its own events. */
+    /* Nobody can delete the events of `$deletions`. */
     if (is_deletions(&cursor->stream.partition_key, name))
         compaction->records += cursor->stream.count;
     if (below > from) {

@@ -29,8 +29,8 @@ static uint64_t due_of_newest(const struct reclaim *reclaim, uint64_t now)
     return is_old ? soon(reclaim, now) : now + half_ns;
 }
 
-/* After a start or a repair, the pending work is unknown. `rises` counts the trims that the last
- * round has seen, so UINT64_MAX makes the next one search for them. */
+/* `rises` counts the trims that the last round has seen, so UINT64_MAX makes the next one search
+ * for them. */
 void reclaim_look_soon(struct reclaim *reclaim, uint64_t now)
 {
     reclaim->due_ns = min_u64(reclaim->due_ns, soon(reclaim, now));

@@ -17,8 +17,6 @@ static uint64_t draw(const struct sample *sample, uint64_t number)
     return XXH3_64bits_withSeed(&number, sizeof number, sample->seed + sample->doublings);
 }
 
-/* Adds the offset of the event that was wanted. `wanted` then is the next one's number among all
- * offered events. */
 void sample_add(struct sample *sample, uint32_t offset)
 {
     sample->offsets[sample->count++] = offset;

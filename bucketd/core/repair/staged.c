@@ -61,7 +61,6 @@ enum err staged_exchange(struct disk *disk, uint64_t segment, bool has_terms)
     return err;
 }
 
-/* Finishes or undoes an interrupted exchange in the segments below `end`, at a start. */
 enum err staged_recover(struct disk *disk, uint64_t end)
 {
     char path[PATH_BYTES];

@@ -103,8 +103,7 @@ void unreadable_add(struct unreadable *unreadable, uint64_t from, uint64_t to)
     BUF_PUSH(struct stretch, &unreadable->stretches, ((struct stretch){from, to}));
 }
 
-/* Steps 1 to 3. `whole` is the number of intact events that the purge has found in the index. With
- * the lost ones, they must be all of its events, or the index isn't this file's. */
+/* Steps 1 to 3. */
 enum err unreadable_name(struct unreadable *unreadable, struct index *index,
                          const struct wal_config *config, uint64_t whole)
 {

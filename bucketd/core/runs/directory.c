@@ -36,8 +36,7 @@ static bool sum_families(struct segments *segments, const struct run *run, uint3
 static void take_chain(struct found *found);
 static struct run *find_widest(const struct found *found, struct need need);
 
-/* Returns true if the directory may have leftovers. `has_copies` selects runs with copies of
- * events, as opposed to runs with only their addresses, which have no content to guard. */
+/* Runs without copies of events have no content to guard. */
 bool runs_open(struct runs *runs, bool are_wanted, bool has_copies)
 {
     struct disk *disk = runs->segments->config.env->disk;
@@ -139,7 +138,6 @@ static bool has_chain(const struct segments *segments, const struct run_header *
     return err == ERR_OK ? chain == header->chain : err != ERR_IO && keeps_unproven(segments);
 }
 
-/* Each run's file has the sum of its segments' families at the time when it was written. */
 void runs_check_families(struct runs *runs)
 {
     for (uint32_t i = 0; i < runs_any_count(runs); i++) {

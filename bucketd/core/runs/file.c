@@ -68,7 +68,6 @@ bool run_file_path_of_name(const char *name, char path[static RUN_PATH_LEN])
     return (size_t)len < RUN_PATH_LEN && strcmp(path + len - 4, ".run") == 0;
 }
 
-/* Sums the families of the segments from..to - 1. Another sum shows that a run is outdated. */
 uint32_t run_edition_families(struct disk *disk, const struct run_id *id, uint64_t from,
                               uint64_t to)
 {
@@ -303,7 +302,6 @@ static enum err fill_reader(struct run_reader *reader, struct disk *disk)
     return err;
 }
 
-/* Verifies about `bytes` of slots from *hash on, and moves *hash to where the next call goes on. */
 enum err run_file_check(struct disk *disk, const struct run_file *file, uint64_t bytes,
                         uint64_t *hash)
 {

@@ -72,8 +72,7 @@ struct merge_choice merge_policy_choose(const struct runs *runs, struct merge_ca
     return choice.action == MERGE_BEGIN ? choice : otherwise;
 }
 
-/* Returns by how many segments the log has outgrown the schedule of an unfinished merge. The hash
- * that a merge has reached tells which part of it is done. */
+/* The hash that a merge has reached tells which part of it is done. */
 uint64_t merge_policy_overdue(const struct runs *runs, uint64_t sealed)
 {
     uint64_t overdue = 0;

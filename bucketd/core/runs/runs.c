@@ -233,8 +233,6 @@ enum err runs_find_stream(struct runs *runs, uint32_t partition, struct span str
     return err;
 }
 
-/* Counts a read that has met a stale address, whose segment was rewritten since. The run is rebuilt
- * once such reads have cost as much as that. */
 void runs_on_void_address(struct runs *runs, struct run *run)
 {
     if (++run->void_reads % VOID_READS_MIN != 0)

@@ -93,8 +93,8 @@ void sorter_release(struct sorter *sorter)
 }
 
 /* A segment that has lost its data gets only addresses, so that later ones still get into runs.
- * Without the segment's header, the addresses get edition (file version) 0. Readers then find them
- * stale, and ask its index. */
+ * Without the segment's header, the addresses get edition 0. Readers then find them stale, and ask
+ * its index. */
 static enum err fill(struct sorter *sorter, struct disk *disk)
 {
     struct segment_header header;

@@ -36,8 +36,7 @@ void run_writer_release(struct run_writer *writer)
     *writer = (struct run_writer){0};
 }
 
-/* Adds an unpacked slice, with the newest untrimmed items that fit. `known` is an lz4 block of its
- * first items, or empty. It is reused only if no item was dropped. */
+/* Takes the newest untrimmed items that fit. `known` is reused only if no item was dropped. */
 enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct slice slice,
                         struct span known, bool compresses)
 {

@@ -79,7 +79,7 @@ static enum err read_event(struct scans *scans, struct fetcher *fetcher, struct 
     return err;
 }
 
-/* Skips the stretch of the file in which the index of event types (names) shows none of these.
+/* Skips the stretch of the file in which the index of event types shows none of these.
  * ERR_NOTFOUND: the current event must be read. */
 static enum err skip_to_names(struct scans *scans, struct source *source, const struct span *names,
                               uint32_t name_count, uint32_t *ret_ways)

@@ -4,8 +4,7 @@
  *
  * An item with tags is an intersection of lists of offsets (index/terms.h): one for each tag, and
  * the union of its names' lists. An item without tags may match wherever the index of names has one
- * of its names. Lookup tables (tables/tables.h) lead to the segments with an item's tags, and
- * summaries rule out groups of the other segments.
+ * of its names.
  *
  * No matching event is ever skipped. But a candidate proves nothing: the event itself decides. */
 #pragma once

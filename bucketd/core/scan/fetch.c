@@ -93,7 +93,6 @@ enum err fetch_alone(struct scans *scans, struct fetcher *fetcher, struct event_
     return fetch_event(scans, fetcher, place, ret_event);
 }
 
-/* Reads these bytes at once, so that later fetches within them need no read. */
 enum err fetch_window(struct scans *scans, struct fetcher *fetcher, struct event_address place,
                       uint32_t bytes)
 {
@@ -105,7 +104,6 @@ enum err fetch_window(struct scans *scans, struct fetcher *fetcher, struct event
     return get_bytes(fetcher, &plan, bytes, &window);
 }
 
-/* Decodes an event's copy from a sorted run, whose reader has verified the checksum around it. */
 enum err fetch_copy(struct scans *scans, struct fetcher *fetcher, struct span record,
                     struct event_view *ret_event)
 {
@@ -124,8 +122,6 @@ void fetch_expect(struct scans *scans, struct fetcher *fetcher)
                       cursor->positions, cursor->count);
 }
 
-/* Prefetches the source's next events after a cache miss, so that one round trip to the disk brings
- * them all. */
 void fetch_ahead(struct scans *scans, struct fetcher *fetcher)
 {
     struct source ahead = *fetcher->source;

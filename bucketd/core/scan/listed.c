@@ -7,7 +7,7 @@
  * rebuilt from the segment, and the seek starts over. ERR_CORRUPT thus means corrupt data.
  *
  * The same lists tell which events are worth reading together, and turn an offset from the index of
- * event types (names) back into a number, so that a filter can skip. */
+ * event types back into a number, so that a filter can skip. */
 #include "bucketd/core/scan/listed.h"
 
 /* Events are neighbours if they lie within a page of each other on average, or within this many
@@ -119,8 +119,6 @@ uint64_t listed_last_neighbour(struct scans *scans, const struct listing *listin
     return end;
 }
 
-/* Moves the source past the stretch of the file that has none of these event types. ERR_NOTFOUND:
- * it hasn't moved, and the current event must be read. */
 enum err listed_skip_to_names(struct scans *scans, const struct listing *listing,
                               struct source *source, const struct span *names, uint32_t name_count)
 {
@@ -144,7 +142,6 @@ enum err listed_skip_to_names(struct scans *scans, const struct listing *listing
     return ERR_OK;
 }
 
-/* Finds the number of the part's first event at or after this offset. */
 enum err listed_number_at(struct scans *scans, const struct listing *listing,
                           const struct source *source, uint64_t offset, uint64_t *ret_number)
 {

@@ -22,9 +22,8 @@ struct merged {
 static struct merged *merged_of(struct scans *scans);
 static enum err step_list(struct postings *list, bool reverse, uint32_t *ret_offset);
 
-/* Starts the merge at the first event at or after `offset`, or with `reverse` at the last one
- * before it. The loop goes on after a miss, so that the index pages of all partitions come in the
- * same round trips. */
+/* The loop goes on after a miss, so that the index pages of all partitions come in the same round
+ * trips. */
 enum err merged_begin(struct scans *scans, uint32_t part, uint64_t offset, bool reverse)
 {
     struct merge *merge = &merged_of(scans)->merge;
@@ -69,7 +68,6 @@ struct merged_event merged_first(const struct scans *scans, bool reverse)
                                  .sequence = list->events.first_seq + list->at};
 }
 
-/* Moves the next offsets into the source's cursor: up to `count` + 1, within SOURCE_BATCH_MAX. */
 void merged_take(struct scans *scans, struct source *source, uint64_t count)
 {
     struct source_cursor *cursor = &source->cursor;

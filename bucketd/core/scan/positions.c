@@ -95,7 +95,6 @@ static enum err find_stored(struct scans *scans, struct source *source, uint64_t
     return source->end_unknown && !from_below ? ERR_CORRUPT : ERR_OK;
 }
 
-/* Returns ERR_NOTFOUND beyond the range. An event before the range is skipped, with ERR_CHANGED. */
 enum err positions_arrive(struct position_range *range, struct source *source,
                           const struct event_view *event)
 {

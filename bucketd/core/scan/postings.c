@@ -53,9 +53,6 @@ enum err postings_find(struct scans *scans, uint32_t part, uint32_t slot, uint64
     return ERR_OK;
 }
 
-/* Rebuilds the part's index from its data if `err` may come from corrupt index files. Returns true
- * if it has. The parts may then have other numbers, so callers return ERR_CHANGED, and start
- * over. */
 bool postings_rebuilds(struct scans *scans, uint32_t part, enum err err)
 {
     const struct index *index = scans->segments->list[part].index;
@@ -63,8 +60,8 @@ bool postings_rebuilds(struct scans *scans, uint32_t part, enum err err)
            segments_rebuild(scans->segments, part, &part) == ERR_OK;
 }
 
-/* Finds the sequence of the partition's first event from this place on, or else its next sequence.
- * The latter is unknown if corruption may hide the newest events (`end_unknown`). */
+/* Without such an event, the result is the partition's next sequence, which is unknown with
+ * `end_unknown`. */
 enum err postings_next_sequence(struct scans *scans, uint32_t part, uint32_t slot, uint64_t offset,
                                 bool end_unknown, uint64_t *ret_sequence)
 {

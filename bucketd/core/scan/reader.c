@@ -1,7 +1,7 @@
 /* The loop behind every read of a bucket's events. For each event, reader_next does this:
  *
  * 1. `advance` moves the source to the next event that must be read. With a filter, it skips what
- *    the indexes rule out: by the index of event types (names), or by the candidates of a query.
+ *    the indexes rule out: by the index of event types, or by the candidates of a query.
  * 2. The source fetches the event, and checks that it is the expected one.
  * 3. An uncommitted event ends a forward scan, and a backward scan passes over it.
  * 4. The filter judges the event itself. An index only ever proposes.
@@ -340,8 +340,7 @@ static enum err skip_to_address(struct scans *scans, struct reader *reader, stru
     return ERR_OK;
 }
 
-/* An erased event keeps only its header (MORE_EMPTIED). A schedule is an event that waits to fire
- * at a time. */
+/* An erased event keeps only its header (MORE_EMPTIED). */
 static bool is_hidden(const struct reader *reader, const struct event_view *event)
 {
     return (reader->skips_erased && (event->more & MORE_EMPTIED) != 0) ||
@@ -459,8 +458,6 @@ enum err reader_read(struct scans *scans, struct reader *reader, struct event_vi
     return err;
 }
 
-/* Finds an event by its id. If `after` isn't 0, segments with no event above that position are left
- * out. `count` is how many events from there on are worth reading with it. */
 enum err reader_find(struct scans *scans, struct reader *reader, const struct uuid *event_id,
                      uint64_t after, uint64_t count, struct event_view *ret_event)
 {

@@ -5,8 +5,6 @@
 
 #include "common/assert.h"
 
-/* Moves to `number`, or backwards to the one before it, but at most just past the range. A source
- * that `spans_bucket` counts positions in the global order. */
 void source_skip_to(struct source *source, uint64_t number)
 {
     if (source->reverse) {
@@ -21,7 +19,6 @@ void source_skip_to(struct source *source, uint64_t number)
     source->cursor.at = source->cursor.count = 0;
 }
 
-/* Moves to an event whose location an index has given (`is_addressed`), without a seek. */
 void source_set_event(struct source *source, uint64_t number, struct log_place place)
 {
     struct source_cursor *cursor = &source->cursor;
@@ -34,8 +31,6 @@ void source_set_event(struct source *source, uint64_t number, struct log_place p
     cursor->is_addressed = true;
 }
 
-/* Finds the offset up to which the segment has none of these names, from the current event on.
- * ERR_NOTFOUND: nothing can be skipped. ERR_AGAIN: the index must come from the disk. */
 enum err source_find_names(struct scans *scans, struct source *source, const struct span *names,
                            uint32_t name_count, uint64_t *ret_limit)
 {

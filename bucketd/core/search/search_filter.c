@@ -73,8 +73,6 @@ bool search_filter_is_full(const struct search_filter *filter)
     return filter->count >= filter->count_max || filter->found.len >= filter->bytes_max;
 }
 
-/* `len` is the size of the event's record. Returns the cost of the checks, roughly in bytes, which
- * counts towards the reader's budget. */
 uint64_t search_filter_add(struct search_filter *filter, const struct event_view *event,
                            uint64_t len)
 {
@@ -175,8 +173,6 @@ bool search_filter_may_want(const struct search_filter *filter, const struct ind
            name->count.first_ms <= filter->until_ms;
 }
 
-/* An unfiltered count by event type reads no event, because each segment's index of types has the
- * counts. */
 bool search_filter_takes_counts(const struct search_filter *filter)
 {
     return filter->what == FIND_NAMES && filter->wanted == NULL && filter->readable == NULL &&

@@ -133,9 +133,7 @@ uint64_t table_jobs_turn(struct table_jobs *jobs, uint64_t now_ns, bool may_merg
     return scheduler_turn(&jobs->scheduler, now_ns, may_merge);
 }
 
-/* Compaction is about to leave `segment` with this many terms. A table that counts another number
- * for it may have erased tags, and is dropped. So is a merge that reads the segment's own index, as
- * an input without a `file` does. Returns true if it drops anything. */
+/* An input without a `file` reads the segment's own index. */
 bool table_jobs_drop_erased(struct table_jobs *jobs, uint32_t segment, uint32_t terms)
 {
     struct tables *tables = jobs->tables;

@@ -23,7 +23,6 @@ static enum err load_terms(struct disk *disk, const struct format_salt *salt, st
 static enum err add_term(struct index *index, uint32_t number, struct loader *loader);
 static void add(void *ctx, uint64_t hash, uint32_t offset);
 
-/* The mask has all bits, except in test clusters that provoke collisions. */
 uint64_t table_hash_mask(const struct format_salt *salt)
 {
     return term_space_of(salt).mask;

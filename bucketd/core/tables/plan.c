@@ -2,7 +2,8 @@
  * `count` is 0. The first rule that applies wins:
  *
  * 1. A gap is wider than TABLE_GAP_MAX, and TABLE_TIER adjacent tables have similar widths: merge
- *    that tier. This keeps the number of tables logarithmic while a long backlog is worked off.
+ *    that tier. This keeps the number of tables logarithmic while a long backlog is worked off, as
+ *    after an upgrade, where rule 3 would write the same entries again and again.
  * 2. There is a gap: build a table from the first few segments of the newest one.
  * 3. A table is less than TABLE_RATIO times as wide as its newer neighbour: merge them.
  *

@@ -1,12 +1,9 @@
-/* Chooses the next merge of lookup tables. A table's *width* is its number of segments, and a gap
- * is a range without a table. The choice is a pure function of the ranges:
+/* Chooses the next merge of lookup tables, as a pure function of their ranges of segments. A
+ * table's *width* is its number of segments, and a gap is a range without a table.
  *
- *   1. Segments without a table get one, a few at a time. The newest gap comes first.
- *   2. Adjacent tables are merged until each is TABLE_RATIO times as wide as the next. So 1,300
- *      segments have at most 5 tables, of which 2 or 3 are too large for a filter.
- *   3. While a gap is wide, as after an upgrade, rule 2 would write the same entries again and
- *      again. Tables are then merged only in tiers of TABLE_TIER of similar width, before rule
- *      1. */
+ * Segments without a table get one, a few at a time. Adjacent tables are merged until each is
+ * TABLE_RATIO times as wide as the next. So 1,300 segments have at most 5 tables, of which 2 or 3
+ * are too large for a filter. */
 #pragma once
 
 #include "bucketd/core/tables/format.h"

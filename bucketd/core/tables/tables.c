@@ -95,8 +95,6 @@ uint32_t tables_end_before(const struct tables *tables, uint32_t segment)
     return 0;
 }
 
-/* Finds the first segment from `segment` on, forwards or backwards, that may have the hash.
- * ERR_AGAIN: a page must come from the disk. */
 enum err tables_seek(struct tables *tables, struct lookup_table *table, uint64_t hash,
                      uint32_t segment, bool backward, struct table_hit *ret_hit)
 {

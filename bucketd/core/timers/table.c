@@ -180,7 +180,6 @@ void timer_table_on_commit(struct timer_table *table, uint64_t idx)
         continue;
 }
 
-/* Moves the timers that the leader has postponed back to their due times. */
 void timer_table_reset_schedules(struct timer_table *table)
 {
     for (struct hash_entry *entry = NULL;

@@ -4,7 +4,7 @@
  * 1. Every replica applies each entry to the table as it reaches the end of the log, committed or
  *    not. Only the leader acts on the timers (write/firing.c).
  * 2. Until its entry is committed, each change keeps the value that it has replaced in an undo log.
- *    A truncation (`cut`) restores these values, newest first.
+ *    A truncation restores these values, newest first.
  * 3. A snapshot stores the table as it was at the end of a sealed segment. A start loads the newest
  *    snapshot, and replays the entries after it.
  * 4. A start doesn't wait for many schedules: it queues their changes in a backlog, which is

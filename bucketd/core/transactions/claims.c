@@ -30,8 +30,7 @@ static bool is_not_own(void *ctx, const struct claim *claim);
 static bool note(void *ctx, const struct claim *claim);
 static int compare_claims(const void *a, const void *b);
 
-/* Stops and returns false when `each` does. A prepare (APPEND_PREPARES) has several keys, and any
- * other request one. */
+/* A prepare (APPEND_PREPARES) has several keys, and any other request one. */
 bool claims_each(const struct events *events, const struct msg_append_req *req,
                  bool (*each)(void *ctx, const struct claim *claim), void *ctx)
 {
@@ -56,8 +55,7 @@ const struct hold *claims_holder(const struct events *events, const struct claim
     return holds_of_claim(events->holds, claim);
 }
 
-/* Returns an error text, or NULL. A request that isn't a prepare but has a hold of its own is the
- * transaction's commit. It is compared with that hold. */
+/* A request that isn't a prepare but has a hold of its own is the transaction's commit. */
 const char *claims_problem(const struct transactions *transactions,
                            const struct msg_append_req *req)
 {

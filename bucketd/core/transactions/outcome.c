@@ -2,10 +2,9 @@
  * with the transaction's *commit key*, whose append is the commit record.
  *
  * 1. If the log has the commit event, with this attempt's transaction id, it is committed.
- * 2. Otherwise the leader closes the attempt's deadline in the same step: the deadline is a
- *    position in the global order of events, and the leader promises durably to store nothing
- *    further at or below it. A commit is refused above its deadline, so no copy that is still on
- *    its way can be stored. The transaction is aborted.
+ * 2. Otherwise the leader closes the attempt's deadline in the same step: it promises durably to
+ *    store nothing further at or below that position. A commit is refused above its deadline, so no
+ *    copy that is still on its way can be stored. The transaction is aborted.
  *
  * Either reply waits until the log is committed, so it is final, and an abort needs neither a
  * record nor a clock. A log that can't be read gives an error, never an abort. */
@@ -17,8 +16,6 @@ static enum err find_commit(struct events *events, const struct msg_outcome_req 
                             uint64_t *ret_position);
 static enum err close_deadline(struct events *events, uint64_t deadline);
 
-/* Returns ERR_AGAIN if it must be repeated, after a wait for the disk or the log. Otherwise the
- * request has its reply. */
 enum err outcome_step(struct events *events, const struct settle_request *request)
 {
     struct msg_outcome_reply reply = {.req_id = queued_request_id(&request->queued)};

@@ -29,8 +29,6 @@ void overdue_note(struct transactions *transactions, const struct hold *hold)
     transactions->look_ns = min_u64(transactions->look_ns, hold_due_ns(hold));
 }
 
-/* Runs in a leader's event-loop iterations, and returns `look_ns`, the time of its next check.
- * HOLDS_NEWEST is the holds at the log's end, committed or not. */
 uint64_t overdue_turn(struct transactions *transactions, uint64_t now_ns)
 {
     if (transactions->led_ns == 0) {

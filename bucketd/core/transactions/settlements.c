@@ -67,8 +67,7 @@ void settlements_clear(struct transactions *transactions, bool answers)
     }
 }
 
-/* Proposals and deadlines are positions in the global order. A commit event's id embeds the hash of
- * its partition key, which must belong to this bucket. */
+/* A commit event's id embeds the hash of its partition key, which must belong to this bucket. */
 static bool is_valid(const struct events *events, const struct msg *msg)
 {
     if (msg->tag == TAG_settle_req)

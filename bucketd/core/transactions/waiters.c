@@ -120,7 +120,6 @@ void waiters_init(struct transactions *transactions)
     transactions->writer->transactions = transactions;
 }
 
-/* Returns true if the request may go on. Otherwise it has joined the line, or has failed. */
 bool waiters_admit(struct transactions *transactions, uint32_t link,
                    const struct msg_append_req *req)
 {

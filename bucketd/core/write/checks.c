@@ -135,8 +135,7 @@ bool checks_conditions(struct writer *writer, uint32_t link, const struct msg_ap
            ((req->flags & APPEND_DELETES) == 0 || deletes_check(writer, link, req));
 }
 
-/* Refuses a request of a two-phase commit that would get a position above its deadline, since the
- * transaction may be aborted by then. The refusal waits for a proof that this replica still
+/* The transaction may be aborted by then. The refusal waits for a proof that this replica still
  * leads. */
 bool checks_deadline(struct events *events, uint32_t link, const struct msg_append_req *req)
 {
@@ -151,8 +150,6 @@ bool checks_deadline(struct events *events, uint32_t link, const struct msg_appe
     return false;
 }
 
-/* Takes the next key off a prepare's list, and makes `part` an append of that key alone. Returns
- * false at the end, or at a malformed key. */
 bool checks_next_key(const struct events *events, struct span *keys, struct msg_append_req *part)
 {
     const uint64_t of_keys = APPEND_GIVEN_ID | APPEND_NAMES_KEY;

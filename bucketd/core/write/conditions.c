@@ -48,7 +48,6 @@ bool conditions_check(struct events *events, uint32_t link, const struct msg_app
     return true;
 }
 
-/* Returns a prepare's keys without their conditions, which the log needn't keep. */
 struct span conditions_strip(struct span keys, struct buf *scratch)
 {
     struct span list = keys;

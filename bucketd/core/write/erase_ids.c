@@ -196,8 +196,8 @@ static enum err select_versions(struct selection *selection)
                                                                         : ERR_OK;
 }
 
-/* Erases all versions below `below`. The one outcome tells netd, the process that serves clients,
- * that this leader has understood DELETION_LEADING. */
+/* Erases all versions below `below`. The one outcome tells netd that this leader has understood
+ * DELETION_LEADING. */
 static void select_below(struct append_scratch *scratch, uint64_t below, struct deletion *deletion)
 {
     deletion->erased_below = min_u64(below, deletion->next);

@@ -42,7 +42,7 @@ uint64_t evictions_turn(struct writer *writer, uint64_t now_ns)
 }
 
 /* Rule 3. A replica of version 0.4.0 would keep the evicted settings, and still have them after its
- * upgrade. Its heartbeats (ticks) lack `evicts`. */
+ * upgrade. Its heartbeats lack `evicts`. */
 void evictions_on_tick(struct writer *writer, const struct msg_tick *tick)
 {
     struct env *env = writer->events->env;
@@ -50,8 +50,7 @@ void evictions_on_tick(struct writer *writer, const struct msg_tick *tick)
         writer->evictor.paused_until_ns = env->ops->now_ns(env) + OLD_PEER_NS;
 }
 
-/* Returns ERR_OK and the event's id if the setting is to be evicted now, and ERR_NOTFOUND if it
- * stays. An eviction needs a stream that has had events, and a log with positions (stamps_high). */
+/* An eviction needs a stream that has had events, and a log with positions (stamps_high). */
 enum err evictions_choose(struct writer *writer, const struct retention_timer *retention,
                           const struct stream_ref *stream, struct uuid *ret_id)
 {

@@ -31,8 +31,7 @@ uint64_t firing_time_ms(const struct writer *writer)
     return stamps_time_ms(writer->events, env->ops->now_ns(env));
 }
 
-/* Fails the request and returns false if `count` further timers would exceed the limit. The table's
- * backlog of changes may end some, so it is applied first. */
+/* The table's backlog of changes may end some timers, so it is applied first. */
 bool firing_has_room(struct writer *writer, uint32_t link, uint64_t req_id, uint64_t count)
 {
     struct events *events = writer->events;
@@ -96,7 +95,6 @@ uint64_t firing_turn(struct writer *writer, struct firing *firing, struct timers
     return bytes > 0 ? UINT64_MAX : now_ns;
 }
 
-/* Postpones a timer whose events can't be read, with an occasional warning. */
 void firing_put_off(struct writer *writer, struct firing *firing, struct timers *timers,
                     struct timer *timer, uint64_t time_ms)
 {

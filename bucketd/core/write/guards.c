@@ -91,8 +91,8 @@ static void refuse(struct events *events, uint32_t link, const struct msg_append
     }
     events->counts.conflicts += err == ERR_CHANGED && (req->flags & APPEND_CHAINED) == 0;
     refusal->text = span_str(err_text(err));
-    /* A label tells the client which guard has failed. netd, the process that serves it, takes a
-     * watermark in a refusal without a label for the sign of a failed condition. */
+    /* A label tells the client which guard has failed. netd takes a watermark in a refusal without
+     * a label for the sign of a failed condition. */
     if (refusal->label != 0 || err == ERR_REPEAT)
         refusal->watermark = wal_next_seq(events->wal, (uint32_t)req->partition);
     checks_refuse(events, link, refusal, true);

@@ -136,7 +136,7 @@ static enum err prepare_copy(struct writer *writer, const struct schedule_timer 
                                                               .payload = event.payload,
                                                               .tags = event.tags});
     /* A stored key of nil stands for the one that follows from the stream's name. The `proposal`
-     * asks for a position in the global order at the current time. */
+     * asks for a position at the current time. */
     *ret_req =
         (struct msg_append_req){.flags = uuid_is_nil(&event.partition_key) ? APPEND_NAMES_KEY : 0,
                                 .partition = schedule->partition,

@@ -12,8 +12,6 @@
 
 #include "common/name_hash.h"
 
-/* `bound` is the entry's greatest size, and `later` further space to keep free. With any error but
- * ERR_AGAIN, the request has had its reply. */
 enum err store_find_room(struct events *events, uint32_t link, const struct msg_append_req *req,
                          uint64_t bound, uint64_t later)
 {
@@ -51,7 +49,6 @@ void store_fail_damaged(struct events *events, uint32_t link, uint64_t req_id)
                  events->config->bucket, events->damage.segment, events->damage.offset);
 }
 
-/* Fails the request and returns false if corruption hides which keys are locked (*held*). */
 bool store_knows_holds(struct events *events, uint32_t link, uint64_t req_id)
 {
     if (!events->holds->lost)
@@ -66,9 +63,7 @@ bool store_knows_holds(struct events *events, uint32_t link, uint64_t req_id)
     return false;
 }
 
-/* Stores the events in the scratch memory, with the acknowledgements for consumer groups that the
- * first one carries, and returns the first one's sequence. The scratch's `positions` are offsets in
- * the segment. */
+/* The first event carries the acknowledgements for consumer groups. */
 uint64_t store_events(struct writer *writer, const struct msg_append_req *req)
 {
     struct events *events = writer->events;
@@ -131,9 +126,7 @@ static bool is_waiting(const struct own_wait *wait, const struct own_write *writ
            span_equal(wait->write.stream, write->stream);
 }
 
-/* Returns ERR_OK if no lock is in the way, ERR_HELD if the write must wait, and ERR_BUSY if the
- * wait queue is full. Besides asking that queue, this keeps one waiting write in own_wait, for
- * `status`. */
+/* Besides asking the wait queue, this keeps one waiting write in own_wait, for `status`. */
 enum err store_await_turn(struct writer *writer, const struct own_write *write)
 {
     struct own_wait *wait = &writer->own_wait;

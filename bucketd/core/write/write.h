@@ -253,8 +253,7 @@ uint64_t aging_turn(struct writer *writer, uint64_t now_ns);
 /* Writes a last record, so that a graceful stop loses no time. The log may have no room for it yet,
  * so each turn of a stopping bucket calls this again. */
 void aging_stop(struct writer *writer);
-/* Returns the point up to which events have this age, or 0. A point is a position, or an entry's
- * index while the log has no positions. */
+/* Returns the point (timers/ages.h) up to which events have this age, or 0. */
 uint64_t aging_old_until(const struct writer *writer, uint64_t age_ms, uint64_t now_ms);
 /* Returns when the event at this point has this age. For an uncommitted one, that is the earliest
  * possible time. */
