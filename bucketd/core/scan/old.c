@@ -99,7 +99,7 @@ static enum err find_ends(struct scans *scans, struct old_events *old, struct so
     }
     old->ends_known = false;
     enum err err = seek_position(scans, POSITION_FLOOR, &source->bracket);
-    const struct landmark first = source->bracket.above;
+    const struct seek_point first = source->bracket.above;
     const uint32_t part = first.position != 0 ? first.part : segments->count;
     /* A corrupt end of the log matters only if it may hide old events. */
     const bool end_unknown =

@@ -14,7 +14,7 @@
  * 3. The range ends at the watermark, the last committed position, so only committed events are
  *    returned.
  *
- * A step leaves its first and last event as landmarks, with which the next chunk finds its start
+ * A step leaves its first and last event as seek points, with which the next chunk finds its start
  * without a search. */
 #include "bucketd/core/scan/ordered.h"
 
@@ -42,8 +42,8 @@ static enum err cross_seam(struct scans *scans, struct source *source);
 static enum err skip_stored(struct scans *scans, struct source *source, const struct span *names,
                             uint32_t name_count);
 static enum err jump(struct scans *scans, struct source *source, struct log_place place);
-static enum err move_to(struct source *source, struct landmark landmark);
-static void remember(struct scans *scans, const struct source *source, struct landmark landmark);
+static enum err move_to(struct source *source, struct seek_point point);
+static void remember(struct scans *scans, const struct source *source, struct seek_point point);
 
 void ordered_set_range(struct source *source, uint64_t from, uint64_t to, bool reverse,
                        uint64_t reached)
@@ -121,7 +121,7 @@ static enum err find_start(struct scans *scans, struct source *source)
         return err;
     remember(scans, source, source->reverse ? bracket->above : bracket->below);
     const bool from_below = seek_starts_below(bracket, position, source->reverse);
-    const struct landmark *start = from_below ? &bracket->below : &bracket->above;
+    const struct seek_point *start = from_below ? &bracket->below : &bracket->above;
     uint64_t offset = (uint64_t)start->offset + from_below;
     source->cursor.i = start->part;
     if (start->position == 0 && from_below) {
@@ -162,21 +162,21 @@ static enum err read_event(struct scans *scans, struct fetcher *fetcher, struct 
     scans_note_progress(scans);
     if (scans->ordered->is_old)
         return old_check(&scans->ordered->old, source, ret_event);
-    return move_to(source, landmark_of(ret_event, cursor->i, cursor->positions[cursor->at]));
+    return move_to(source, seek_point_of(ret_event, cursor->i, cursor->positions[cursor->at]));
 }
 
-/* Makes the landmark's event the current one. Returns as read_event does. */
-static enum err move_to(struct source *source, struct landmark landmark)
+/* Makes the seek point's event the current one. Returns as read_event does. */
+static enum err move_to(struct source *source, struct seek_point point)
 {
-    if (source->reverse ? landmark.position > source->at : landmark.position < source->at)
+    if (source->reverse ? point.position > source->at : point.position < source->at)
         return ERR_CORRUPT;
-    if (landmark.position < POSITION_FLOOR) {
+    if (point.position < POSITION_FLOOR) {
         source->at = min_u64(source->at, POSITION_OLD_END);
         source_restart(source);
         return ERR_CHANGED;
     }
-    source->at = landmark.position;
-    *(source->reverse ? &source->bracket.above : &source->bracket.below) = landmark;
+    source->at = point.position;
+    *(source->reverse ? &source->bracket.above : &source->bracket.below) = point;
     return source_is_over(source) ? ERR_NOTFOUND : ERR_OK;
 }
 
@@ -202,7 +202,7 @@ static enum err skip_stored(struct scans *scans, struct source *source, const st
     const uint32_t offset = cursor->positions[cursor->at];
     const uint64_t moves = scans->segments->moves;
     uint64_t limit;
-    struct landmark last;
+    struct seek_point last;
     enum err err = source_find_names(scans, source, names, name_count, &limit);
     if (err != ERR_OK)
         return err;
@@ -248,7 +248,7 @@ static enum err jump(struct scans *scans, struct source *source, struct log_plac
 {
     struct source_cursor *cursor = &source->cursor;
     const struct log_place from = source_log_place(source);
-    struct landmark first;
+    struct seek_point first;
     cursor->valid = false;
     cursor->i = place.part;
     enum err err =
@@ -289,18 +289,18 @@ static void leave(struct scans *scans, const struct source *source)
     remember(scans, source, source->reverse ? bracket->above : bracket->below);
 }
 
-/* Caches the landmark only if its event is committed: any other may still be truncated. */
-static void remember(struct scans *scans, const struct source *source, struct landmark landmark)
+/* Caches the seek point only if its event is committed: any other may still be truncated. */
+static void remember(struct scans *scans, const struct source *source, struct seek_point point)
 {
-    if (landmark.position >= POSITION_FLOOR && landmark.position <= source->watermark &&
+    if (point.position >= POSITION_FLOOR && point.position <= source->watermark &&
         source->bracket.moves == scans->segments->moves)
-        seek_remember(scans, landmark);
+        seek_remember(scans, point);
 }
 
 void ordered_release(struct scans *scans)
 {
     struct ordered *ordered = scans->ordered;
-    buf_release(&scans->landmarks.list);
+    buf_release(&scans->seek_points.list);
     if (ordered == NULL)
         return;
     old_release(&ordered->old);

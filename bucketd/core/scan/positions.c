@@ -86,7 +86,7 @@ static enum err find_stored(struct scans *scans, struct source *source, uint64_t
     if (err != ERR_OK)
         return err;
     const bool from_below = seek_starts_below(bracket, position, source->reverse);
-    const struct landmark *start = from_below ? &bracket->below : &bracket->above;
+    const struct seek_point *start = from_below ? &bracket->below : &bracket->above;
     if (start->position != 0)
         return postings_next_sequence(scans, start->part, slot,
                                       (uint64_t)start->offset + from_below, source->end_unknown,
@@ -165,5 +165,5 @@ static void note(struct position_range *range, const struct source *source,
     const struct log_place place = source_log_place(source);
     range->met_sequence = event->sequence;
     range->met_position = position_of(event->position, event->partition, event->sequence);
-    range->met = landmark_of(event, place.part, place.offset);
+    range->met = seek_point_of(event, place.part, place.offset);
 }

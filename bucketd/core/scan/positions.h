@@ -13,7 +13,7 @@ struct position_range {
     uint64_t from, to; /* inclusive, in the source's direction */
     /* The last event that was read in the range. */
     uint64_t met_sequence, met_position; /* A position of 0 means that there is none. */
-    struct landmark met;
+    struct seek_point met;
 };
 
 /* Sets the range, and widens the source to all of the partition's sequences. */

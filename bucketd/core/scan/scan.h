@@ -19,7 +19,7 @@
  * This header has the state that all readers of a bucket share. Its invariants hold between the
  * steps of readers:
  * 1. No step is in progress. Steps don't nest, so `merged` and `ordered` can serve all readers.
- * 2. The landmarks are of committed events, and ascend both by position and by location.
+ * 2. The seek points are of committed events, and ascend both by position and by location.
  * 3. Each reader in pace.resting has ended its chunk, and waits for no read. */
 #pragma once
 
@@ -38,9 +38,9 @@ struct pace {
     uint64_t busy_until_ns; /* Readers rest until then. */
 };
 
-/* The cache of landmarks, which shortens the search for a position (seek.c). */
-struct landmarks {
-    struct buf list; /* struct kept_landmark, by ascending position */
+/* The cache of seek points, which shortens the search for a position (seek.c). */
+struct seek_points {
+    struct buf list; /* struct kept_seek_point, by ascending position */
     uint64_t moves;  /* The list is valid while segments->moves has this value. */
     uint64_t clock;  /* the number of insertions so far */
     uint32_t hand;   /* the index of the last eviction */
@@ -64,7 +64,7 @@ struct scans {
     uint32_t layout;      /* the number of segments that were rewritten */
     uint32_t event_bytes; /* the approximate size of the largest event that was read lately */
     struct pace pace;
-    struct landmarks landmarks;
+    struct seek_points seek_points;
     struct merged *merged;   /* NULL until the first read in the order of the log */
     struct ordered *ordered; /* NULL until the first read by position */
     uint32_t lookups;        /* lookups of the current step since its last progress */

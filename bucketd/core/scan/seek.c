@@ -1,8 +1,8 @@
 /* Finds a position by binary search. Only an event's own record has its position, so each
  * comparison reads an event. A search does this:
  *
- * 1. It takes the closest landmarks from the caller's bracket and the bucket's cache. A client that
- *    pages through the log starts where its last chunk has ended, so this is often enough.
+ * 1. It takes the closest seek points from the caller's bracket and the bucket's cache. A client
+ *    that pages through the log starts where its last chunk has ended, so this is often enough.
  * 2. It asks the segments' checkpoints which part has the position, and searches that part.
  * 3. If that part lacks a side, it bisects the parts by one event of each, and then searches the
  *    parts of the two sides.
@@ -21,15 +21,15 @@
 #include "bucketd/core/scan/postings.h"
 #include "common/assert.h"
 
-/* The cache holds at most this many landmarks. Those of the last LANDMARKS_MAX / 2 insertions are
- * never evicted. Each chunk inserts two, its start and its end, so about a thousand paging readers
- * can take turns, and each still finds where it has stopped. */
-#define LANDMARKS_MAX 4096u
+/* The cache holds at most this many seek points. Those of the last SEEK_POINTS_MAX / 2 insertions
+ * are never evicted. Each chunk inserts two, its start and its end, so about a thousand paging
+ * readers can take turns, and each still finds where it has stopped. */
+#define SEEK_POINTS_MAX 4096u
 /* A bracket of at most this size is read at once. Its bisection would take about ten more reads. */
 #define WINDOW_BYTES_MAX (12u << 10)
 
-struct kept_landmark {
-    struct landmark landmark;
+struct kept_seek_point {
+    struct seek_point point;
     uint64_t kept_at; /* the cache's `clock` when it was inserted */
 };
 
@@ -42,7 +42,7 @@ struct search {
 };
 
 static void recall(struct search *search);
-static void narrow(struct search *search, struct landmark landmark);
+static void narrow(struct search *search, struct seek_point point);
 static bool is_exact(const struct search *search);
 static enum err search_log(struct search *search);
 static enum err search_guessed(struct search *search, uint32_t *ret_guess);
@@ -54,9 +54,9 @@ static enum err find_readable(struct search *search, uint32_t part, struct posti
 static enum err compare(struct search *search, uint32_t part, uint32_t offset, bool *ret_is_below);
 static enum err read_window(struct search *search);
 static enum err probe(struct scans *scans, struct fetcher *fetcher, uint32_t part, uint32_t offset,
-                      struct landmark *ret_landmark);
+                      struct seek_point *ret_seek_point);
 static size_t find_kept(struct scans *scans, uint64_t position);
-static void drop_old_landmark(struct landmarks *landmarks);
+static void drop_old_seek_point(struct seek_points *seek_points);
 
 enum err seek_position(struct scans *scans, uint64_t position, struct bracket *bracket)
 {
@@ -110,7 +110,7 @@ static enum err search_guessed(struct search *search, uint32_t *ret_guess)
     return search_part(search, *ret_guess, false);
 }
 
-/* Step 1. Landmarks are dropped if parts have moved since they were taken. */
+/* Step 1. Seek points are dropped if parts have moved since they were taken. */
 static void recall(struct search *search)
 {
     struct scans *scans = search->scans;
@@ -121,25 +121,26 @@ static void recall(struct search *search)
         narrow(search, own.above);
     }
     const size_t i = find_kept(scans, search->position);
-    const struct kept_landmark *kept = BUF_ITEMS(struct kept_landmark, &scans->landmarks.list);
+    const struct kept_seek_point *kept =
+        BUF_ITEMS(struct kept_seek_point, &scans->seek_points.list);
     if (i > 0)
-        narrow(search, kept[i - 1].landmark);
-    if (i < BUF_COUNT(struct kept_landmark, &scans->landmarks.list))
-        narrow(search, kept[i].landmark);
+        narrow(search, kept[i - 1].point);
+    if (i < BUF_COUNT(struct kept_seek_point, &scans->seek_points.list))
+        narrow(search, kept[i].point);
 }
 
-/* Replaces a side of the bracket if the landmark is closer. Old events all have the same position
+/* Replaces a side of the bracket if the seek point is closer. Old events all have the same position
  * here, so of two equal ones the later replaces the lower side. */
-static void narrow(struct search *search, struct landmark landmark)
+static void narrow(struct search *search, struct seek_point point)
 {
     struct bracket *bracket = search->bracket;
-    if (landmark.position == 0)
+    if (point.position == 0)
         return;
-    if (landmark.position < search->position) {
-        if (landmark.position >= bracket->below.position)
-            bracket->below = landmark;
-    } else if (bracket->above.position == 0 || landmark.position < bracket->above.position) {
-        bracket->above = landmark;
+    if (point.position < search->position) {
+        if (point.position >= bracket->below.position)
+            bracket->below = point;
+    } else if (bracket->above.position == 0 || point.position < bracket->above.position) {
+        bracket->above = point;
     }
 }
 
@@ -238,8 +239,8 @@ static enum err find_readable(struct search *search, uint32_t part, struct posti
  * no read, because the log is sorted. */
 static enum err compare(struct search *search, uint32_t part, uint32_t offset, bool *ret_is_below)
 {
-    const struct landmark *below = &search->bracket->below, *above = &search->bracket->above;
-    struct landmark met = {0};
+    const struct seek_point *below = &search->bracket->below, *above = &search->bracket->above;
+    struct seek_point met = {0};
     if (below->position != 0 && part == below->part && offset <= below->offset) {
         met = *below;
     } else if (above->position != 0 && part == above->part && offset >= above->offset) {
@@ -260,7 +261,7 @@ static enum err compare(struct search *search, uint32_t part, uint32_t offset, b
  * meet any other error again. */
 static enum err read_window(struct search *search)
 {
-    const struct landmark *below = &search->bracket->below, *above = &search->bracket->above;
+    const struct seek_point *below = &search->bracket->below, *above = &search->bracket->above;
     if (search->has_window || !is_in_one_part(search->bracket) ||
         above->offset - below->offset > WINDOW_BYTES_MAX)
         return ERR_OK;
@@ -273,7 +274,7 @@ static enum err read_window(struct search *search)
 }
 
 static enum err probe(struct scans *scans, struct fetcher *fetcher, uint32_t part, uint32_t offset,
-                      struct landmark *ret_landmark)
+                      struct seek_point *ret_seek_point)
 {
     const struct event_address place = {scans->segments->list[part].number, offset};
     struct event_view event;
@@ -281,52 +282,52 @@ static enum err probe(struct scans *scans, struct fetcher *fetcher, uint32_t par
     const enum err err = fetch_event(scans, fetcher, place, &event);
     if (err == ERR_OK) {
         scans_note_progress(scans);
-        *ret_landmark = landmark_of(&event, part, offset);
+        *ret_seek_point = seek_point_of(&event, part, offset);
     }
     return err;
 }
 
 enum err seek_probe(struct scans *scans, uint32_t part, uint32_t offset,
-                    struct landmark *ret_landmark)
+                    struct seek_point *ret_seek_point)
 {
     struct fetcher fetcher = {0};
-    const enum err err = probe(scans, &fetcher, part, offset, ret_landmark);
+    const enum err err = probe(scans, &fetcher, part, offset, ret_seek_point);
     fetcher_release(&fetcher);
     return err;
 }
 
-/* --- the bucket's cache of landmarks: an array that is sorted by position --- */
+/* --- the bucket's cache of seek points: an array that is sorted by position --- */
 
-void seek_remember(struct scans *scans, struct landmark landmark)
+void seek_remember(struct scans *scans, struct seek_point point)
 {
-    struct landmarks *landmarks = &scans->landmarks;
-    struct buf *list = &landmarks->list;
-    ASSERT(landmark.position >= POSITION_FLOOR && landmark.part < scans->segments->count);
-    if (BUF_COUNT(struct kept_landmark, list) == LANDMARKS_MAX)
-        drop_old_landmark(landmarks);
-    const size_t i = find_kept(scans, landmark.position);
-    const size_t count = BUF_COUNT(struct kept_landmark, list);
-    if (i == count ||
-        BUF_ITEMS(struct kept_landmark, list)[i].landmark.position != landmark.position) {
-        (void)buf_extend(list, sizeof(struct kept_landmark));
-        struct kept_landmark *at = BUF_ITEMS(struct kept_landmark, list) + i;
+    struct seek_points *seek_points = &scans->seek_points;
+    struct buf *list = &seek_points->list;
+    ASSERT(point.position >= POSITION_FLOOR && point.part < scans->segments->count);
+    if (BUF_COUNT(struct kept_seek_point, list) == SEEK_POINTS_MAX)
+        drop_old_seek_point(seek_points);
+    const size_t i = find_kept(scans, point.position);
+    const size_t count = BUF_COUNT(struct kept_seek_point, list);
+    if (i == count || BUF_ITEMS(struct kept_seek_point, list)[i].point.position != point.position) {
+        (void)buf_extend(list, sizeof(struct kept_seek_point));
+        struct kept_seek_point *at = BUF_ITEMS(struct kept_seek_point, list) + i;
         memmove(at + 1, at, (count - i) * sizeof *at);
     }
-    BUF_ITEMS(struct kept_landmark, list)[i] = (struct kept_landmark){landmark, ++landmarks->clock};
+    BUF_ITEMS(struct kept_seek_point, list)
+    [i] = (struct kept_seek_point){point, ++seek_points->clock};
 }
 
-/* Returns the index of the first landmark at or above the position. Empties the cache first if
+/* Returns the index of the first seek point at or above the position. Empties the cache first if
  * parts have moved. */
 static size_t find_kept(struct scans *scans, uint64_t position)
 {
-    struct landmarks *landmarks = &scans->landmarks;
-    if (landmarks->moves != scans->segments->moves)
-        landmarks->list.len = 0;
-    landmarks->moves = scans->segments->moves;
-    size_t low = 0, high = BUF_COUNT(struct kept_landmark, &landmarks->list);
+    struct seek_points *seek_points = &scans->seek_points;
+    if (seek_points->moves != scans->segments->moves)
+        seek_points->list.len = 0;
+    seek_points->moves = scans->segments->moves;
+    size_t low = 0, high = BUF_COUNT(struct kept_seek_point, &seek_points->list);
     while (low < high) {
         const size_t middle = low + (high - low) / 2;
-        if (BUF_ITEMS(struct kept_landmark, &landmarks->list)[middle].landmark.position < position)
+        if (BUF_ITEMS(struct kept_seek_point, &seek_points->list)[middle].point.position < position)
             low = middle + 1;
         else
             high = middle;
@@ -334,32 +335,33 @@ static size_t find_kept(struct scans *scans, uint64_t position)
     return low;
 }
 
-/* Evicts one landmark from the full cache, by the clock algorithm: the hand goes round, and takes
- * the next one that isn't among the newest half. So old landmarks thin out evenly over the log. */
-static void drop_old_landmark(struct landmarks *landmarks)
+/* Evicts one seek point from the full cache, by the clock algorithm: the hand goes round, and takes
+ * the next one that isn't among the newest half. So old seek points thin out evenly over the
+ * log. */
+static void drop_old_seek_point(struct seek_points *seek_points)
 {
-    struct kept_landmark *kept = BUF_ITEMS(struct kept_landmark, &landmarks->list);
+    struct kept_seek_point *kept = BUF_ITEMS(struct kept_seek_point, &seek_points->list);
     do
-        landmarks->hand = (landmarks->hand + 1) % LANDMARKS_MAX;
-    while (landmarks->clock - kept[landmarks->hand].kept_at < LANDMARKS_MAX / 2);
-    struct kept_landmark *at = kept + landmarks->hand;
-    memmove(at, at + 1, (LANDMARKS_MAX - 1 - landmarks->hand) * sizeof *at);
-    landmarks->list.len -= sizeof *at;
+        seek_points->hand = (seek_points->hand + 1) % SEEK_POINTS_MAX;
+    while (seek_points->clock - kept[seek_points->hand].kept_at < SEEK_POINTS_MAX / 2);
+    struct kept_seek_point *at = kept + seek_points->hand;
+    memmove(at, at + 1, (SEEK_POINTS_MAX - 1 - seek_points->hand) * sizeof *at);
+    seek_points->list.len -= sizeof *at;
 }
 
 void seek_check_invariants(const struct scans *scans)
 {
-    const struct landmarks *landmarks = &scans->landmarks;
-    const struct kept_landmark *kept = BUF_ITEMS(struct kept_landmark, &landmarks->list);
-    const size_t count = BUF_COUNT(struct kept_landmark, &landmarks->list);
-    ASSERT(count <= LANDMARKS_MAX);
-    if (count == 0 || landmarks->moves != scans->segments->moves)
+    const struct seek_points *seek_points = &scans->seek_points;
+    const struct kept_seek_point *kept = BUF_ITEMS(struct kept_seek_point, &seek_points->list);
+    const size_t count = BUF_COUNT(struct kept_seek_point, &seek_points->list);
+    ASSERT(count <= SEEK_POINTS_MAX);
+    if (count == 0 || seek_points->moves != scans->segments->moves)
         return;
-    const struct landmark *last = &kept[count - 1].landmark;
+    const struct seek_point *last = &kept[count - 1].point;
     ASSERT(last->part < scans->segments->count);
     ASSERT(last->position <= wal_commit_reached(scans->wal) || scans->segments->holed);
     for (size_t i = 1; i < count; i++) {
-        const struct landmark *a = &kept[i - 1].landmark, *b = &kept[i].landmark;
+        const struct seek_point *a = &kept[i - 1].point, *b = &kept[i].point;
         ASSERT(a->position < b->position);
         ASSERT(a->part != b->part ? a->part < b->part : a->offset < b->offset);
     }

@@ -6,7 +6,7 @@
 #include "bucketd/core/scan/fetch.h"
 
 /* Narrows the bracket until no readable event lies strictly inside it, or until one side is exact
- * (see the next two functions). The bracket may hold landmarks from an earlier search for any
+ * (see the next two functions). The bracket may hold seek points from an earlier search for any
  * position. ERR_AGAIN: the bracket keeps what was learnt. ERR_CHANGED: an index was rebuilt, so
  * parts may have moved, and the caller must search again. */
 enum err seek_position(struct scans *scans, uint64_t position, struct bracket *bracket) MUST_CHECK;
@@ -29,10 +29,10 @@ static inline bool seek_starts_below(const struct bracket *bracket, uint64_t pos
                    : !seek_is_right_above(bracket, position);
 }
 
-/* Reads one event, and returns its landmark. */
+/* Reads one event, and returns its seek point. */
 enum err seek_probe(struct scans *scans, uint32_t part, uint32_t offset,
-                    struct landmark *ret_landmark) MUST_CHECK;
-/* Caches the landmark for later searches. Its event must be committed, and store a position. */
-void seek_remember(struct scans *scans, struct landmark landmark);
-/* Asserts that the cached landmarks are of committed events, and in the order of the log. */
+                    struct seek_point *ret_seek_point) MUST_CHECK;
+/* Caches the seek point for later searches. Its event must be committed, and store a position. */
+void seek_remember(struct scans *scans, struct seek_point point);
+/* Asserts that the cached seek points are of committed events, and in the order of the log. */
 void seek_check_invariants(const struct scans *scans);

@@ -94,22 +94,22 @@ struct source_cursor {
     struct stream_part later[SOURCE_PARTS_MAX];
 };
 
-/* A landmark is an event whose position and location in the log are both known. */
-struct landmark {
+/* A seek point is an event whose position and location in the log are both known. */
+struct seek_point {
     uint64_t position; /* 0: there is no such event; POSITION_OLD_FIRST: it is an old event */
     uint32_t part, offset;
 };
 
-static inline struct landmark landmark_of(const struct event_view *event, uint32_t part,
-                                          uint32_t offset)
+static inline struct seek_point seek_point_of(const struct event_view *event, uint32_t part,
+                                              uint32_t offset)
 {
-    return (struct landmark){max_u64(event->position, POSITION_OLD_FIRST), part, offset};
+    return (struct seek_point){max_u64(event->position, POSITION_OLD_FIRST), part, offset};
 }
 
 /* The closest known events on both sides of a position. */
 struct bracket {
-    struct landmark below, above; /* below.position < the position <= above.position */
-    uint64_t moves;               /* Both are valid while segments->moves has this value. */
+    struct seek_point below, above; /* below.position < the position <= above.position */
+    uint64_t moves;                 /* Both are valid while segments->moves has this value. */
 };
 
 struct source {
