@@ -6,7 +6,7 @@
  *   erase   takes deleted content out of the files, before compaction takes it from the log
  *   sweep   removes the leftovers, which are all files that the owner doesn't list
  *   merge   writes a piece of a new file, at the rate of pace.h
- *   check   reads all files once after each round of the scrubber
+ *   check   reads all files once after each pass of the scrubber
  *
  * The invariants are:
  *   1. The owner's list of files changes only while no job runs, so a job may read it.

@@ -8,8 +8,8 @@
  *   the job touches them while it runs.
  * - No attempt sees bytes of a replaced file: pager_forget raises the epoch, and pager_enter drops
  *   the extents of an older one. An attempt that replaces a file itself skips that file's extents.
- * - Every work ends: after ROUNDS_MAX jobs without progress, its reads block. The work itself
- *   reports progress (pager_progress), which resets `rounds`.
+ * - Every work ends: after TRIPS_MAX jobs without progress, its reads block. The work itself
+ *   reports progress (pager_progress), which resets `trips`.
  * - Memory is bounded: the queues stall while too many bytes are being read or wait to be sent.
  *   Work for appends, and work that holds a reply, goes first, so that it can free memory. */
 #include "bucketd/core/pager/pager.h"
@@ -26,10 +26,10 @@
 /* The limits for one attempt's misses. Its first miss is always read. */
 #define MISSES_MAX       128u
 #define MISSED_BYTES_MAX (1u << 20)
-/* A cold lookup takes about ten rounds. Without this limit, work that needs more bytes at once than
- * the pager keeps for it would never end. */
-#define ROUNDS_MAX 16u
-#define KEPT_MAX   (2 * MISSES_MAX)
+/* A cold lookup takes about ten round trips. Without this limit, work that needs more bytes at once
+ * than the pager keeps for it would never end. */
+#define TRIPS_MAX 16u
+#define KEPT_MAX  (2 * MISSES_MAX)
 /* An attempt copies at most this much from the page cache for a scan. Then a job takes over, and
  * other work gets its turn. */
 #define COPIED_BYTES_MAX (4u << 20)
@@ -143,7 +143,7 @@ void pager_leave(struct pager *pager, bool waits)
     pager->attempt = NULL;
     if (wait->extents.len > 0)
         drop_extents(wait, waits ? KEEP_USED : wait->has_followers ? KEEP_UNUSED : KEEP_NONE);
-    wait->rounds = waits ? wait->rounds + 1 : 0;
+    wait->trips = waits ? wait->trips + 1 : 0;
     wait->found = waits ? wait->found : 0;
     if (!waits)
         return;
@@ -162,16 +162,16 @@ uint32_t pager_begin_repeated(struct pager *pager)
 {
     if (pager->attempt == NULL)
         return 0;
-    pager->attempt->rounds_before = pager->attempt->rounds;
-    return pager->attempt->rounds;
+    pager->attempt->trips_before = pager->attempt->trips;
+    return pager->attempt->trips;
 }
 
 void pager_end_repeated(struct pager *pager)
 {
     if (pager->attempt == NULL)
         return;
-    pager->attempt->rounds = pager->attempt->rounds_before;
-    pager->attempt->rounds_before = 0;
+    pager->attempt->trips = pager->attempt->trips_before;
+    pager->attempt->trips_before = 0;
 }
 
 bool pager_is_full(const struct pager *pager)
@@ -222,7 +222,7 @@ void pager_forget(struct pager *pager, const char *prefix)
 static bool blocks(const struct pager *pager)
 {
     const struct pager_wait *wait = pager->attempt;
-    return wait == NULL || wait->rounds >= ROUNDS_MAX || wait->rounds_before >= ROUNDS_MAX;
+    return wait == NULL || wait->trips >= TRIPS_MAX || wait->trips_before >= TRIPS_MAX;
 }
 
 /* Opens the file unless it is open. Returns ERR_AGAIN if its directory may have to come from the

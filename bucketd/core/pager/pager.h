@@ -37,11 +37,11 @@ struct pager_wait {
     struct buf extents; /* struct extent: those that were read, then those that were missed */
     uint32_t misses;    /* how many of the extents are misses */
     uint64_t missed_bytes;
-    uint32_t rounds;        /* the jobs since the last progress */
-    uint32_t found;         /* see pager_found */
-    uint32_t rounds_before; /* `rounds` at pager_begin_repeated; else 0 */
-    uint32_t epoch;         /* the pager's epoch when the extents were missed */
-    bool pending;           /* true from pager_leave until `resume` */
+    uint32_t trips;        /* the jobs since the last progress */
+    uint32_t found;        /* see pager_found */
+    uint32_t trips_before; /* `trips` at pager_begin_repeated; else 0 */
+    uint32_t epoch;        /* the pager's epoch when the extents were missed */
+    bool pending;          /* true from pager_leave until `resume` */
     STAILQ_ENTRY(pager_wait) in_queue;
 };
 
@@ -101,7 +101,7 @@ void pager_leave(struct pager *pager, bool waits);
 static inline void pager_progress(struct pager *pager)
 {
     if (pager->attempt != NULL)
-        pager->attempt->rounds = pager->attempt->found = 0;
+        pager->attempt->trips = pager->attempt->found = 0;
 }
 /* Reports that `count` lookups have ended without a miss, in work that repeats all its lookups in
  * each attempt. A higher count than in any attempt since the last pager_progress is progress
@@ -110,7 +110,7 @@ static inline void pager_found(struct pager *pager, uint32_t count)
 {
     if (pager->attempt != NULL && count > pager->attempt->found) {
         pager->attempt->found = count;
-        pager->attempt->rounds = 0;
+        pager->attempt->trips = 0;
     }
 }
 /* Bracket work that the next attempt repeats as a whole, so that the progress of its parts doesn't

@@ -1,28 +1,28 @@
-/* Drives the rounds of compaction. reclaim.h says what each carries out.
+/* Drives the passes of compaction. reclaim.h says what each carries out.
  *
- * reclaim_timing.c says when a round is due. The current merge of runs first completes its file,
- * which it would otherwise lose. The phases of a round are:
+ * reclaim_timing.c says when a pass is due. The current merge of runs first completes its file,
+ * which it would otherwise lose. The phases of a pass are:
  *
  *   LEAVE -> RUNS -> for each segment: PLAN [-> EMPTY -> RELEASE] -> NOTE
  *
  * LEAVE waits for the log to seal its newest segment. RUNS takes content out of the sorted runs.
  * PLAN lists a segment's deleted events, EMPTY writes its new file, and RELEASE frees the old one.
- * NOTE records the round in a file. Planning runs in the core's thread, in short steps. All other
+ * NOTE records the pass in a file. Planning runs in the core's thread, in short steps. All other
  * work on files runs in one job at a time, paced by `bytes_per_s`. While a job runs, reclaim_turn
- * leaves the round alone.
+ * leaves the pass alone.
  *
  * Invariants:
  * - A segment's new file takes its place only after the runs and the lookup tables of tags
  *   (`terms`) have lost the same content. A trimmed event that left its segment first could never
  *   be found in them again.
- * - A round is recorded only if no segment has failed. After a failure it still goes through the
- *   other segments, and the next round plans the whole log.
+ * - A pass is recorded only if no segment has failed. After a failure it still goes through the
+ *   other segments, and the next pass plans the whole log.
  *
- * `goal` is what NOTE will record, and `done` what the last round has. A round with erasures
+ * `goal` is what NOTE will record, and `done` what the last pass has. A pass with erasures
  * removes cut entries and settled prepares (`minds_cuts`), and trimmed events that may have tags
  * (`minds_tags`).
  *
- * A round without erasures *goes back* before it rewrites a segment: it first empties the settled
+ * A pass without erasures *goes back* before it rewrites a segment: it first empties the settled
  * prepares that lead up to it, from the segment `back_from` to `back_end`. Otherwise a trimmed
  * event would survive in its prepare, where no erasure finds it. Below `clear`, that is done
  * already. */
@@ -40,17 +40,17 @@
 #define STEP_COST   2048U
 #define STREAM_COST 32U
 #define REST_NS     1000000U
-/* A round without erasures leaves the newest segment only if that is at least 1/LEFT_PART full. */
+/* A pass without erasures leaves the newest segment only if that is at least 1/LEFT_PART full. */
 #define LEFT_PART 16U
-/* A checkpoint comes after this many events of `$deletions`. It is a round with only NOTE, which
+/* A checkpoint comes after this many events of `$deletions`. It is a pass with only NOTE, which
  * keeps short what a start must read of that stream. */
 #define CHECKPOINT_EVENTS 8192U
 
-static void begin_round(struct reclaim *reclaim);
+static void begin_pass(struct reclaim *reclaim);
 static void begin_scope(struct reclaim *reclaim);
 static void begin_checkpoint(struct reclaim *reclaim);
 static void begin_note(struct reclaim *reclaim);
-static void end_round(struct reclaim *reclaim, uint64_t now, enum err err);
+static void end_pass(struct reclaim *reclaim, uint64_t now, enum err err);
 static void step(struct reclaim *reclaim, uint64_t now);
 static void keep_open_prepares(struct reclaim *reclaim);
 static void begin_segment(struct reclaim *reclaim, uint64_t segment);
@@ -93,7 +93,7 @@ void reclaim_release(struct reclaim *reclaim)
     buf_release(&reclaim->open);
 }
 
-/* deletions->newer counts the logged deletions since the last round began. */
+/* deletions->newer counts the logged deletions since the last pass began. */
 uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
 {
     const struct deletions *deletions = reclaim->config.deletions;
@@ -102,7 +102,7 @@ uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
         return UINT64_MAX;
     if (gives_way) {
         if (reclaim->phase != RECLAIM_IDLE)
-            end_round(reclaim, now, ERR_AGAIN);
+            end_pass(reclaim, now, ERR_AGAIN);
         return UINT64_MAX;
     }
     if (reclaim->phase == RECLAIM_IDLE && now >= max_u64(reclaim->due_ns, reclaim->not_before_ns)) {
@@ -111,7 +111,7 @@ uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
         if (!run_jobs_close_file(reclaim->config.runs))
             return UINT64_MAX;
         reclaim->began_ns = now;
-        begin_round(reclaim);
+        begin_pass(reclaim);
     }
     if (reclaim->phase == RECLAIM_IDLE && now >= reclaim->not_before_ns &&
         deletions->newer >= CHECKPOINT_EVENTS && erasures_count(&deletions->waiting) == 0 &&
@@ -128,9 +128,9 @@ uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
     return waits ? UINT64_MAX : max_u64(now, reclaim->not_before_ns);
 }
 
-/* --- a round --- */
+/* --- a pass --- */
 
-static void begin_round(struct reclaim *reclaim)
+static void begin_pass(struct reclaim *reclaim)
 {
     struct deletions *deletions = reclaim->config.deletions;
     struct wal *wal = reclaim->config.wal;
@@ -163,9 +163,9 @@ static void begin_round(struct reclaim *reclaim)
 }
 
 /* Chooses the first segment of the scope. Trimmed events in the log's newest segment had to wait,
- * whenever they were trimmed. A round with trims therefore plans all segments since the last such
- * round. A round that minds tags needs all trims since the last round with erasures, including
- * those that rounds in between have left. */
+ * whenever they were trimmed. A pass with trims therefore plans all segments since the last such
+ * pass. A pass that minds tags needs all trims since the last pass with erasures, including
+ * those that passes in between have left. */
 static void begin_scope(struct reclaim *reclaim)
 {
     struct deletions *deletions = reclaim->config.deletions;
@@ -191,7 +191,7 @@ static void begin_scope(struct reclaim *reclaim)
     reclaim->has_failed = false;
 }
 
-/* The next full round stays due when it was, and still finds the trims. The entry that is reported
+/* The next full pass stays due when it was, and still finds the trims. The entry that is reported
  * as erased stays too, because the archive checks its objects whenever that entry rises. */
 static void begin_checkpoint(struct reclaim *reclaim)
 {
@@ -205,7 +205,7 @@ static void begin_checkpoint(struct reclaim *reclaim)
     begin_note(reclaim);
 }
 
-/* Lists the editions that the catalog knows, which are those that the round has relied on. The job
+/* Lists the editions that the catalog knows, which are those that the pass has relied on. The job
  * reads the others. */
 static void begin_note(struct reclaim *reclaim)
 {
@@ -220,7 +220,7 @@ static void begin_note(struct reclaim *reclaim)
     start(reclaim, RECLAIM_NOTE);
 }
 
-static void end_round(struct reclaim *reclaim, uint64_t now, enum err err)
+static void end_pass(struct reclaim *reclaim, uint64_t now, enum err err)
 {
     const struct env *env = reclaim->config.env;
     run_jobs_end_compaction(reclaim->config.runs);
@@ -280,7 +280,7 @@ static void step(struct reclaim *reclaim, uint64_t now)
               reclaim->compaction.state == COMPACTION_NEEDLESS ? RECLAIM_RELEASE : RECLAIM_EMPTY);
 }
 
-/* Lists the prepares that must keep their content. The round's segments are sealed, so each of
+/* Lists the prepares that must keep their content. The pass's segments are sealed, so each of
  * their prepares either has a hold (it is still open), or is settled for good. */
 static void keep_open_prepares(struct reclaim *reclaim)
 {
@@ -342,7 +342,7 @@ static void plan(struct reclaim *reclaim, uint64_t now)
         (reclaim->failed == ERR_OK && outcome == ERR_AGAIN)) {
         reclaim->not_before_ns = now + REST_NS;
     } else if (outcome != ERR_OK) {
-        end_round(reclaim, now, outcome);
+        end_pass(reclaim, now, outcome);
     } else {
         reclaim->is_whole = reclaim->config.is_whole(reclaim->config.ctx);
         begin_note(reclaim);
@@ -397,8 +397,8 @@ static enum err plan_some(struct reclaim *reclaim)
 }
 
 /* A run that was put back from a copy of the directory may have trimmed events that its segment has
- * lost since. The round's stamp, which NOTE writes into the runs to show that they don't predate
- * it, would vouch for that run, so the first round after a start that promises the end of trimmed
+ * lost since. The pass's stamp, which NOTE writes into the runs to show that they don't predate
+ * it, would vouch for that run, so the first pass after a start that promises the end of trimmed
  * events with tags also takes those from the runs. */
 static bool must_leave_runs(const struct reclaim *reclaim)
 {
@@ -504,7 +504,7 @@ static void place(struct reclaim *reclaim, uint64_t now)
     start(reclaim, RECLAIM_RELEASE);
 }
 
-/* The round goes on with the other segments. On a full disk, those that keep little may still find
+/* The pass goes on with the other segments. On a full disk, those that keep little may still find
  * room. */
 static void fail_segment(struct reclaim *reclaim, enum err err)
 {
@@ -534,7 +534,7 @@ static void on_done(struct job *job)
     struct env *env = reclaim->config.env;
     reclaim->running = false;
     if (reclaim->phase == RECLAIM_NOTE) {
-        end_round(reclaim, env->ops->now_ns(env), reclaim->err);
+        end_pass(reclaim, env->ops->now_ns(env), reclaim->err);
         return;
     }
     if (reclaim->err != ERR_OK)
@@ -551,7 +551,7 @@ static void on_done(struct job *job)
     }
     if (reclaim->err != ERR_OK)
         reclaim->compaction.state = COMPACTION_NEEDLESS;
-    /* not_before_ns is when the piece began, so this paces the round. */
+    /* not_before_ns is when the piece began, so this paces the pass. */
     reclaim->not_before_ns +=
         reclaim->compaction.piece_bytes * NS_PER_S / reclaim->config.bytes_per_s;
 }

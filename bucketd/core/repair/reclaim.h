@@ -1,28 +1,28 @@
-/* Compaction ("reclaim") takes deleted content off this replica's disk, in rounds. Each replica
+/* Compaction ("reclaim") takes deleted content off this replica's disk, in passes. Each replica
  * does so in its own time.
  *
- * A round carries out all deletions that are committed when it begins:
+ * A pass carries out all deletions that are committed when it begins:
  * 1. The log leaves its newest segment, so that all deleted events are in sealed segments.
- * 2. If the round has erasures, the sorted runs lose the erased content. No merge runs during a
- *    round.
- * 3. The round plans each segment that may have deleted events (scope.h), and rewrites it if needed
+ * 2. If the pass has erasures, the sorted runs lose the erased content. No merge runs during a
+ *    pass.
+ * 3. The pass plans each segment that may have deleted events (scope.h), and rewrites it if needed
  *    (segment_compaction.h).
- * 4. If the round has erasures, the quarantined logs are removed.
- * 5. The file segments/erased records the round (deletion/erased.h). From then on, other replicas
+ * 4. If the pass has erasures, the quarantined logs are removed.
+ * 5. The file segments/erased records the pass (deletion/erased.h). From then on, other replicas
  *    get older entries only from the files.
  *
- * The first round after a division of the log counts as one with erasures (deletion/deletions.h).
+ * The first pass after a division of the log counts as one with erasures (deletion/deletions.h).
  *
- * A crash, a repair or a full disk only makes the round come again.
+ * A crash, a repair or a full disk only makes the pass come again.
  *
  * Step 3 rewrites a segment in these cases:
  * - The segment has erased content.
  * - Half of its bytes are trimmed, or half of the clients' events that have content.
- * - The round has erasures, and the segment has entries that were truncated from the log, or
+ * - The pass has erasures, and the segment has entries that were truncated from the log, or
  *   settled prepares of two-phase commits. Both hold copies of events: a cut append was usually
- *   repeated. An open prepare keeps its content, and the next round with erasures looks at its
+ *   repeated. An open prepare keeps its content, and the next pass with erasures looks at its
  *   segment again.
- * - The round has erasures, and the segment has tags and any trimmed event. Erasing by tag finds
+ * - The pass has erasures, and the segment has tags and any trimmed event. Erasing by tag finds
  *   its events on any one replica, which may have compacted them already. So once an erasure is
  *   done, no replica may have an event with tags that was trimmed before it.
  *
@@ -30,8 +30,8 @@
  * those in the runs, and the prepares and cut entries that lead up to its segment. If a segment
  * loses terms, the lookup table of terms that covers it goes first, too.
  *
- * A start reads all of `$deletions` after the last round. While no erasure waits, a checkpoint
- * keeps that short: a round that has only step 5. */
+ * A start reads all of `$deletions` after the last pass. While no erasure waits, a checkpoint
+ * keeps that short: a pass that has only step 5. */
 #pragma once
 
 #include "bucketd/core/deletion/deletions.h"
@@ -69,7 +69,7 @@ enum reclaim_phase {
     RECLAIM_PLAN,    /* finding a segment's deleted events */
     RECLAIM_EMPTY,   /* Jobs read the segment, and write the new file. */
     RECLAIM_RELEASE, /* A job closes the segment's files. */
-    RECLAIM_NOTE,    /* A job records the round. */
+    RECLAIM_NOTE,    /* A job records the pass. */
 };
 
 struct reclaim {
@@ -78,37 +78,37 @@ struct reclaim {
     enum reclaim_phase phase;
     bool running;                   /* A job is under way. */
     enum err err;                   /* the result of the last job */
-    uint64_t due_ns;                /* when the next round is due; UINT64_MAX if none is needed */
+    uint64_t due_ns;                /* when the next pass is due; UINT64_MAX if none is needed */
     uint64_t not_before_ns;         /* the earliest time for the next step */
     uint64_t changes;               /* deletions->changes in the last turn */
-    uint64_t rises;                 /* deletions->rises when the last complete round began */
-    uint64_t checkpointed;          /* events of `$deletions` since the last full round */
+    uint64_t rises;                 /* deletions->rises when the last complete pass began */
+    uint64_t checkpointed;          /* events of `$deletions` since the last full pass */
     uint64_t segments, freed_bytes; /* totals of the rewritten segments */
-    uint64_t began_ns;              /* when the last round began */
-    uint64_t busy_since_ns;         /* since when rounds have left no gap; UINT64_MAX after one */
-    uint64_t yields_until_ns;       /* Until then, the next round waits for merges that are due. */
+    uint64_t began_ns;              /* when the last pass began */
+    uint64_t busy_since_ns;         /* since when passes have left no gap; UINT64_MAX after one */
+    uint64_t yields_until_ns;       /* Until then, the next pass waits for merges that are due. */
     bool lacks_room;
-    struct retry retry; /* the backoff after a round that the disk has failed */
-    bool has_failed;    /* The last round failed, so the next one's scope is the whole log. */
-    bool trusts_runs;   /* A round that minds tags has ended since the start. */
+    struct retry retry; /* the backoff after a pass that the disk has failed */
+    bool has_failed;    /* The last pass failed, so the next one's scope is the whole log. */
+    bool trusts_runs;   /* A pass that minds tags has ended since the start. */
 
-    /* The following fields describe the current round. */
+    /* The following fields describe the current pass. */
     struct erased goal;
-    uint64_t goal_rises, end; /* `end` is the first segment after the round's last */
+    uint64_t goal_rises, end; /* `end` is the first segment after the pass's last */
     struct scope scope;
     bool erases, trims;
-    bool minds_tags; /* The round erases, and the log may have tags. */
+    bool minds_tags; /* The pass erases, and the log may have tags. */
     bool removes_aside, is_whole;
-    bool has_dropped_terms; /* No table of terms is made until the round ends. */
+    bool has_dropped_terms; /* No table of terms is made until the pass ends. */
     enum err failed;        /* why a segment has been left as it is, or ERR_OK */
     struct wal_config wal;
     uint64_t disk_id;
     struct buf open; /* struct kept_prepare */
     struct kept kept;
 
-    /* A round without erasures goes back before it rewrites a segment, to empty the prepares whose
+    /* A pass without erasures goes back before it rewrites a segment, to empty the prepares whose
      * events that segment commits. */
-    uint64_t back_end;  /* the segment that the round went back from, or 0 */
+    uint64_t back_end;  /* the segment that the pass went back from, or 0 */
     uint64_t back_from; /* a job's result: the oldest segment that may have such a prepare */
     uint64_t clear;     /* a segment before which no such prepare has content */
 
@@ -122,9 +122,9 @@ struct reclaim {
 
 void reclaim_init(struct reclaim *reclaim, const struct reclaim_config *config);
 void reclaim_release(struct reclaim *reclaim);
-/* Makes a round due soon. After a start or a repair, nobody knows what is left to do. */
+/* Makes a pass due soon. After a start or a repair, nobody knows what is left to do. */
 void reclaim_look_soon(struct reclaim *reclaim, uint64_t now);
 /* Takes the next steps, and returns when it wants to be called again. `gives_way` means that a
- * repair needs REWRITE_DIR, or that the log takes no entries. The round then ends as soon as no job
+ * repair needs REWRITE_DIR, or that the log takes no entries. The pass then ends as soon as no job
  * runs. */
 uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way);

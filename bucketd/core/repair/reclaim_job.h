@@ -7,5 +7,5 @@
 /* Carries out the phase EMPTY, RELEASE or NOTE, and leaves the result in reclaim->err. */
 void reclaim_job_work(struct job *job, struct disk *disk);
 /* Whether the current segment is about to lose events whose prepares may still have content in
- * earlier segments. A round with erasures has emptied those already. */
+ * earlier segments. A pass with erasures has emptied those already. */
 bool reclaim_must_go_back(const struct reclaim *reclaim);

@@ -36,7 +36,7 @@ bool reclaim_plan_next_version(struct reclaim *reclaim)
 
 enum err reclaim_plan_next_stream(struct reclaim *reclaim)
 {
-    /* While `back_end` is set, the round revisits earlier segments only to empty their prepares.
+    /* While `back_end` is set, the pass revisits earlier segments only to empty their prepares.
      * Such a segment keeps its own trimmed events. Emptying those would need their prepares gone,
      * and so on to the log's start. */
     if (reclaim->back_end > 0 || !scope_has(&reclaim->scope, reclaim->cursor.segment))
@@ -64,7 +64,7 @@ static enum err plan_damaged(struct reclaim *reclaim)
 }
 
 /* Plans the deleted prefix of the cursor's stream. If the stream's newest index can't be read,
- * nothing counts as trimmed, unless the round minds tags: then ERR_IO fails the segment. ERR_AGAIN
+ * nothing counts as trimmed, unless the pass minds tags: then ERR_IO fails the segment. ERR_AGAIN
  * is the pager's. */
 static enum err plan_stream(struct reclaim *reclaim)
 {

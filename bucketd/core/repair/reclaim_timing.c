@@ -1,16 +1,16 @@
-/* Decides when the next round of compaction begins.
+/* Decides when the next pass of compaction begins.
  *
- * A new deletion makes a round due after half of `within_ns`, which leaves the other half for the
- * work. A round is due at once when the tables of deletions are half full.
+ * A new deletion makes a pass due after half of `within_ns`, which leaves the other half for the
+ * work. A pass is due at once when the tables of deletions are half full.
  *
- * The sorted runs are merged only between rounds. Once rounds have followed each other without a
+ * The sorted runs are merged only between passes. Once passes have followed each other without a
  * gap for all of `within_ns`, each leaves a pause for the merges that are due. That costs no
- * erasure its deadline: either they are late already, or full tables begin the rounds early. */
+ * erasure its deadline: either they are late already, or full tables begin the passes early. */
 #include "bucketd/core/repair/reclaim_timing.h"
 
-/* The longest wait for the next round, after a start or a failure. */
+/* The longest wait for the next pass, after a start or a failure. */
 #define SOON_NS (600000 * NS_PER_MS)
-/* The pause for merges is at most the last round's duration divided by this. */
+/* The pause for merges is at most the last pass's duration divided by this. */
 #define YIELD_PART 4U
 
 static uint64_t soon(const struct reclaim *reclaim, uint64_t now)
@@ -18,7 +18,7 @@ static uint64_t soon(const struct reclaim *reclaim, uint64_t now)
     return now + min_u64(reclaim->config.within_ns / 8, SOON_NS);
 }
 
-/* Returns when the newest deletions need a round. A replica that was away, or is new, gets erasures
+/* Returns when the newest deletions need a pass. A replica that was away, or is new, gets erasures
  * that have already waited for long, and hurries. */
 static uint64_t due_of_newest(const struct reclaim *reclaim, uint64_t now)
 {
@@ -29,7 +29,7 @@ static uint64_t due_of_newest(const struct reclaim *reclaim, uint64_t now)
     return is_old ? soon(reclaim, now) : now + half_ns;
 }
 
-/* `rises` counts the trims that the last round has seen, so UINT64_MAX makes the next one search
+/* `rises` counts the trims that the last pass has seen, so UINT64_MAX makes the next one search
  * for them. */
 void reclaim_look_soon(struct reclaim *reclaim, uint64_t now)
 {
@@ -45,7 +45,7 @@ void reclaim_timing_update(struct reclaim *reclaim, uint64_t now)
     reclaim->changes = deletions->changes;
     if (reclaim->phase == RECLAIM_IDLE && deletions->heritage != deletions->done.heritage)
         reclaim->due_ns = min_u64(reclaim->due_ns, soon(reclaim, now));
-    /* A round must come before deletions are refused, and before a start has too many of them to
+    /* A pass must come before deletions are refused, and before a start has too many of them to
      * read. */
     if (deletions->newer > 0 &&
         (deletions_fullness(deletions) >= 50 ||

@@ -1,13 +1,13 @@
-/* Decides when the next round of compaction begins, for reclaim.c. The results are the fields
+/* Decides when the next pass of compaction begins, for reclaim.c. The results are the fields
  * `due_ns`, `not_before_ns` and `yields_until_ns`. */
 #pragma once
 
 #include "bucketd/core/repair/reclaim.h"
 
-/* Takes new deletions into account. Call it in each turn, also during a round. */
+/* Takes new deletions into account. Call it in each turn, also during a pass. */
 void reclaim_timing_update(struct reclaim *reclaim, uint64_t now);
-/* Whether a round that is due leaves its time to merges, at most until `yields_until_ns`. */
+/* Whether a pass that is due leaves its time to merges, at most until `yields_until_ns`. */
 bool reclaim_timing_yields(const struct reclaim *reclaim, uint64_t now);
-/* One of these two follows each round. */
+/* One of these two follows each pass. */
 void reclaim_timing_on_done(struct reclaim *reclaim, uint64_t now);
 void reclaim_timing_on_failed(struct reclaim *reclaim, uint64_t now, enum err err);

@@ -25,7 +25,7 @@ void scope_begin(struct scope *scope, struct touched *touched, uint64_t from)
         buf_append_zeros(&scope->marks, from);
 }
 
-/* The walk begins one segment before `from`, which was the log's newest when the last round
+/* The walk begins one segment before `from`, which was the log's newest when the last pass
  * began. */
 void scope_find_trims(struct scope *scope, uint64_t end)
 {

@@ -1,8 +1,8 @@
-/* The scope of a round of compaction: the segments that the round must plan. A plan looks up every
- * stream of its segment, so planning all segments would make a round's cost grow with the log.
+/* The scope of a pass of compaction: the segments that the pass must plan. A plan looks up every
+ * stream of its segment, so planning all segments would make a pass's cost grow with the log.
  *
  * The scope has all segments from some number on, and those before it that hold a version which was
- * deleted since the last round. It is found in two steps:
+ * deleted since the last pass. It is found in two steps:
  * 1. After a start, nobody remembers which streams were trimmed. The indexes of the newer segments
  *    tell, because a trim is indexed in the segment that has its entry.
  * 2. Each stream with a deletion is followed back through the segments, as far as its oldest

@@ -74,7 +74,7 @@ static enum err search_table(struct id_search *search, struct lookup_table *tabl
     const uint64_t hash = index_hash_event(index_file_seed(&scans->salt), search->query.event_id);
     struct table_hit hit;
     enum err err = tables_seek(scans->ids, table, hash, search->left - 1, true, &hit);
-    /* The table was unreadable and is dropped, so the next round asks its segments. */
+    /* The table was unreadable and is dropped, so the next iteration asks its segments. */
     if (err == ERR_CHANGED)
         return ERR_NOTFOUND;
     if (err != ERR_OK || hit.segment < search->query.from) {

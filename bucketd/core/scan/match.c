@@ -56,12 +56,12 @@ enum err match_find(struct scans *scans, struct reader *reader, const struct mat
         .end = wal_next_seq(scans->wal, request->partition),
         .cost_max = budget->cost,
         .read_cost = counts_reads ? budget->cost / max_u64(budget->reads + table_reads, 1) : 0};
-    const uint32_t rounds = pager_begin_repeated(scans->pager);
+    const uint32_t trips = pager_begin_repeated(scans->pager);
     enum err err = judge_hint(&match, ret_sequence);
     if (err == ERR_NOTFOUND) {
         err = find(&match, ret_sequence);
         /* Other appends wait for each round trip to the disk. */
-        if (err == ERR_AGAIN && rounds >= budget->reads)
+        if (err == ERR_AGAIN && trips >= budget->reads)
             err = ERR_FAR;
     }
     pager_end_repeated(scans->pager);
