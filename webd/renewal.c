@@ -1,6 +1,5 @@
-/* Returns only when the changed files hold a usable certificate with its key. A bad one is logged
- * and waited out, and a temporary error is retried. At the start of the process, while its opener
- * is direct, the supervisor's copy stands in for a bad one. */
+/* Waits for a usable certificate. A temporary error is retried. At the start of the process, while
+ * its opener is direct, the supervisor's copy stands in for a bad one. */
 #include "webd/renewal.h"
 
 #include <unistd.h>

@@ -1,8 +1,8 @@
-/* Decides which bucket each of archived's worker threads serves next.
+/* The dispatch takes the buckets in turn, for one step each, so that no bucket's backlog holds up
+ * another.
  *
- * Workers take the buckets in turn, for one step each, so that no bucket's backlog holds up
- * another. Urgent work goes before upkeep. A bucket runs one step at a time, so that its log is
- * read from front to back, but a step that is slow lets a further one begin beside it.
+ * Urgent work goes before upkeep. A bucket runs one step at a time, so that its log is read from
+ * front to back, but a step that is slow lets a further one begin beside it.
  *
  * Invariants:
  * 1. Urgent work and upkeep have their own shares of the workers, and upkeep leaves one slot of
@@ -54,8 +54,7 @@ void dispatch_release(struct dispatch *dispatch)
     *dispatch = (struct dispatch){0};
 }
 
-/* Puts news into the mailbox. NULL says that the node doesn't lead the bucket, and a cut with the
- * first_idx 0 is none. */
+/* A cut with the first_idx 0 is none. */
 void dispatch_tell(struct dispatch *dispatch, uint32_t bucket, const struct bucket_news *news,
                    int64_t now_ms)
 {

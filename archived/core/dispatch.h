@@ -2,9 +2,8 @@
  * shipper (shipper.h), and a mailbox for *news*: what the main thread's last poll of the node
  * (rounds.h) has found about the bucket.
  *
- * Workers take the buckets round-robin, for one step each. Urgent work and upkeep (plan.h) each
- * have their own share of the workers. A shipper changes its term only while none of its steps
- * runs.
+ * Urgent work and upkeep (plan.h) each have their own share of the workers. A shipper changes its
+ * term only while none of its steps runs.
  *
  * The module is pure. Where there are threads, the caller holds one lock around each call. */
 #pragma once

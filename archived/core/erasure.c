@@ -1,7 +1,6 @@
-/* Proves that erased content has left one bucket's archive, as a part of the planner. keeps_ms
- * (archive.storage_keeps_ms) is how long the storage keeps deleted objects. plan->kept is what step
- * 3 has found: nothing (NONE), another GENERATION, VERSIONING, or no answer about versions
- * (DENIED).
+/* Proves that erased content has left one bucket's archive, as a part of the planner. plan->kept is
+ * what step 3 has found: nothing (NONE), another GENERATION, VERSIONING, or no answer about
+ * versions (DENIED).
  *
  * Let E, plan->log.erased_idx, be the entry up to which all replicas have compacted.
  *

@@ -1,7 +1,6 @@
-/* The list of objects is an interval index in a sorted array. Markers are kept unsorted.
- *
- * Two bisections bound the objects that may overlap a range of entries: one by `reach` finds the
- * first, and one by `after` the end. Objects seldom overlap, so few others lie between them.
+/* The list of objects is an interval index in a sorted array. Two bisections bound the objects that
+ * may overlap a range of entries: one by `reach` finds the first, and one by `after` the end.
+ * Objects seldom overlap, so few others lie between them. Markers are kept unsorted.
  *
  * Invariants, which hold except between listing_collect and listing_sort:
  * 1. Objects ascend by `after`, then by `last`, then by rank.
@@ -110,9 +109,8 @@ size_t listing_first_from(const struct listing *listing, uint64_t idx)
     return place_of(listing, &(struct object_name){.after = idx});
 }
 
-/* Returns the object from which a restore takes the entry after idx, and sets *ret_last to how far
- * that choice holds. The objects that have that entry come first, and the highest of them wins. A
- * higher one that begins later only shortens the range. */
+/* The objects that have the entry after idx come first, and the highest of them wins. A higher one
+ * that begins later only shortens the range. */
 const struct listed *listing_choose(const struct listing *listing, uint64_t idx, uint64_t *ret_last)
 {
     const struct listed *best = NULL;

@@ -1,8 +1,7 @@
 /* A name is a row of lowercase hexadecimal numbers of fixed width, joined by hyphens, and one table
  * for each kind drives both directions. An object's name begins with its range of log entries, so
- * names sort in the order of the log.
- *
- * The tables address fields by offset, so each field must be a uint64_t. */
+ * names sort in the order of the log. The tables address fields by offset, so each field must be a
+ * uint64_t. */
 #include "archived/core/name.h"
 
 #include <stddef.h>

@@ -2,9 +2,6 @@
  * of a copy of this one that has gone its own way. Foreign objects are never deleted. The plan is
  * then JOINED, and may write, or BLOCKED if its uploads would begin a further history.
  *
- * This is the first work of a leader's planner. STEP_LOCATE asks the caller for the local log's
- * hash chain at an entry.
- *
  * An object is of this log if its last chain is the one that the log has at that entry, or the one
  * with which a later object of this log begins. An object beyond the commit index is foreign once
  * the leader has confirmed, after the listing, that nothing further was committed.
@@ -97,9 +94,6 @@ uint64_t ownership_end(const struct plan *plan)
     return end;
 }
 
-/* Returns the `after` of a new object that continues from entry idx. That object may be empty, and
- * then takes its chain from one that ends at the same entry. If only objects under old keys have
- * that chain, it repeats the entry instead. */
 uint64_t ownership_continue_from(const struct plan *plan, uint64_t idx)
 {
     const struct listing *listing = &plan->listing;

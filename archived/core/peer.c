@@ -1,9 +1,7 @@
-/* Decides when to read another node's object (peer.h). ship/peer_reader.c does the reads.
- *
- * Each node names its newest object, the sample, in its gossiped note, and the supervisor passes on
- * that of the next node in a ring. This node reads that sample at most once in PEER_INTERVALS
- * upload intervals, with PEER_EIGHTHS eighths of a bucket's budget for reading back. The first
- * FAILURES_QUIET failed requests in a row aren't reported.
+/* Each node names its newest object, the sample, in its gossiped note, and the supervisor passes on
+ * that of the next node in a ring (peer.h). This node reads that sample at most once in
+ * PEER_INTERVALS upload intervals, with PEER_EIGHTHS eighths of a bucket's budget for reading back.
+ * The first FAILURES_QUIET failed requests in a row aren't reported.
  *
  * A sample may be merged before it is read. A missing one therefore proves another storage only if
  * a listing has no object that could have replaced it. An object that is corrupt or in cold storage

@@ -14,10 +14,7 @@
  * Invariants:
  * 1. Nothing is written or deleted unless the archive ends in this log, and each object is judged.
  * 2. A new object has a higher number than any that the plan knows of.
- * 3. An object has a position only if it ends exactly at that cut.
- *
- * A term begins PLAN_UNLISTED, and is PLAN_JUDGING after the first listing. It is then PLAN_JOINED
- * if the archive ends in this log, and otherwise PLAN_BLOCKED. A *slot* holds one running step. */
+ * 3. An object has a position only if it ends exactly at that cut. */
 #include "archived/core/internal.h"
 
 static void choose_upkeep(struct plan *plan, struct step *step);
@@ -213,8 +210,6 @@ void plan_on_listed(struct plan *plan, const struct step *step, struct listing *
     erasure_on_listed(plan, step);
 }
 
-/* Completes the name of the object whose entries were just read. Returns false if it must not be
- * uploaded. */
 bool plan_on_read(struct plan *plan, const struct step *step, struct reading *reading)
 {
     struct object_name *name = &reading->name;

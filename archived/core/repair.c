@@ -1,14 +1,13 @@
 /* Finds what one bucket's archive has lost, records it for the operator (plan->finding), and plans
- * uploading it again from the log. An object is *covered* if intact objects of higher rank have all
- * its entries, and *cold* if its storage class can't be read at once.
+ * uploading it again from the log.
  *
  * A listing shows a loss if it has fewer entries than the last one had, or if a new leader finds a
  * gap. Such a listing is made twice, because one in pages may miss both a merged object and the
  * objects that it replaces. plan.c then fills the gap, or ships the end again.
  *
  * An object that is listed, but that a restore can't use, is damaged. The listing tells that of
- * cold objects, and scrub.c of the others. Its entries are uploaded as an object of higher rank,
- * and upkeep.c deletes it like any that is covered.
+ * objects in a cold storage class, and scrub.c of the others. Its entries are uploaded as an object
+ * of higher rank, which covers it, and upkeep.c then deletes it.
  *
  * Invariants:
  * 1. A damaged object counts for nothing: not for the cut at which a restore can end, and not as

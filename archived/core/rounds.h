@@ -1,9 +1,8 @@
 /* The state machine of archived's main thread. In each *round* it polls the supervisor, and posts
  * the results to the shippers of the buckets that the node leads (dispatch.h).
  *
- * Once per interval, a round takes a consistent cut (name.h). It reads each leader's term and
- * commit index (a *point*), then the store's position, and then the points again. Each bucket's
- * part of the cut ends between its two points.
+ * Once per interval, a round takes a consistent cut (name.h). A *point* is a leader's term and
+ * commit index.
  *
  * The module is pure: the caller carries out one action at a time, and passes the reply to the
  * function that is named beside that action. All times are milliseconds of one monotonic clock. */

@@ -1,16 +1,12 @@
 /* Plans reading one bucket's archived objects back, because a storage says nothing when it loses or
- * corrupts one. The scrub proposes STEP_FETCH, and hands the verdict to repair.c. An interval is
- * the time between uploads. The budget, bytes_per_s, is divided evenly among the buckets. Two
- * readers take turns, each at its own pace:
+ * corrupts one. The scrub hands its verdicts to repair.c. An interval is the time between uploads.
+ * The budget, bytes_per_s, is divided evenly among the buckets. Two readers take turns, each at its
+ * own pace:
  *
  * 1. The probe reads one object every PROBE_INTERVALS: the newest that was stored before the last
  *    probe. So it notices a storage that corrupts uploads, and one that has been emptied.
  * 2. A pass begins with a listing, and reads each listed object, at most one per interval. It
  *    starts at a random entry, so that frequent changes of leader leave no object out for good.
- *
- * An object that the storage refuses is a suspect (SUSPICION_REFUSED). It counts as damaged only if
- * it is refused again after another object was read (SUSPICION_ALONE). Otherwise the credentials or
- * the storage are at fault.
  *
  * Invariants:
  * 1. The scrub writes nothing, and lists only to begin a pass or after an object was missing.

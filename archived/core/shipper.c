@@ -1,7 +1,6 @@
 /* For each piece of news about its bucket (dispatch.h), the shipper:
  *
- * 1. drops the listing if the generation has changed, because each generation is another folder of
- *    the archive;
+ * 1. drops the listing if the generation has changed;
  * 2. restarts the plan if the term or the generation is new;
  * 3. passes on the facts of the log, and the cut if there is one;
  * 4. shortens the backoff if a stopping node waits for this bucket.

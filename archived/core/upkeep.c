@@ -15,14 +15,12 @@
  *
  * Merges and replacements read the log, never the archive. They only add an object of higher rank,
  * and leave the deleting to step 1. Each step skips the objects that are in use by a running step,
- * or in backoff (work.c). An object's `level` counts its merges, and its `content` is the result of
- * the comparison with the log. The archive has all that was committed by plan->current_ms, which is
- * 0 while unknown.
+ * or in backoff (work.c). The archive has all that was committed by plan->current_ms, which is 0
+ * while unknown.
  *
  * Invariants, which assert_deletable checks before each deletion:
  * 1. Only objects of this log are deleted, and only intact ones count as a cover.
- * 2. A restore would take no entry from a deleted object. Ranks are a total order, so the highest
- *    object with an entry survives even if deposed leaders delete by outdated listings.
+ * 2. A restore would take no entry from a deleted object.
  * 3. The object with the latest cut stays. An empty object takes over that cut first.
  *
  * A cover may lack the content of a prepare of a two-phase commit, while the entry that settles it

@@ -55,8 +55,6 @@ void version_page_add(struct version_page *page, const char *key, struct version
     BUF_PUSH(struct version, &page->versions, version);
 }
 
-/* Drops the last key of a listing that broke off, because that key may have further versions.
- * Returns false, and keeps the key, if it is the only one. */
 bool version_page_cut(struct version_page *page)
 {
     size_t kept = version_count(page);

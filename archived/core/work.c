@@ -1,6 +1,5 @@
-/* Keeps archiving work that fails or is slow from holding up the rest of its bucket. The planner
- * (plan.c) calls work_step for each kind of work, such as uploading, listing or deleting. That
- * starts the step which the kind proposes, unless it is in backoff or collides with a running step.
+/* Keeps archiving work that fails or is slow from holding up the rest of its bucket. work_step
+ * decides whether the step that a kind of work proposes may begin.
  *
  * Each kind of work has a backoff of its own. Deletions and rewrites consist of many pieces, of
  * which the storage or the disk may refuse only some. A piece that fails marks its objects with the

@@ -1,10 +1,8 @@
 /* Derives all secrets from a key's text by HKDF (RFC 5869) with SHA-256. One block of output is
  * enough for each purpose.
  *
- * The text of a key, without white space and byte order mark, is extracted into one secret. That is
- * expanded into the key's id, a secret for each object, and MACs of the hashes in object names,
- * which would otherwise confirm a guess at the content. An id is odd, because 0 means no
- * encryption. */
+ * The key's text is extracted into one secret. That is expanded into the key's id, a secret for
+ * each object, and the MACs in object names. An id is odd, because 0 means no encryption. */
 #include "archived/object/key.h"
 
 #include <openssl/hmac.h>

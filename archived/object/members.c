@@ -1,7 +1,5 @@
 /* A merge of membership records takes the record's nodes into the list so far, and replaces all
- * other facts with the record's.
- *
- * A sealed record opens only under the path for which it was sealed. */
+ * other facts with the record's. */
 #include "archived/object/members.h"
 
 #include "archived/object/object.h"

@@ -1,13 +1,9 @@
-/* Seals and opens objects (object.h).
- *
- * The cipher's secret is derived from the archive's key and the envelope's salt. Reading functions
- * return NULL, or what is wrong.
+/* Seals and opens objects (object.h). The cipher's secret is derived from the archive's key and the
+ * envelope's salt.
  *
  * The name holds a hash of the uncompressed entries, whose CRCs are zeroed first. A reader checks
  * the tag before it unpacks anything, and at the last entry compares the size, the chains and, if
- * asked, the hash with those in the name.
- *
- * With a key, the name has MACs of the chains and the hash (key.h). */
+ * asked, the hash with those in the name. */
 #include "archived/object/object.h"
 
 #include <lz4.h>

@@ -1,5 +1,5 @@
 /* Carries out a planner's step: it reads the local log, sends requests to the storage, and reports
- * each result. Other steps of the bucket can run while one waits without the lock.
+ * each result.
  *
  * An upload reads its entries first, then looks whether compaction has rewritten them, and is sent
  * only if the planner still wants it and this node still leads the bucket in the same term. */

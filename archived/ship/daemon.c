@@ -2,13 +2,11 @@
  * threads have found: the workers that upload, the peer reader that checks another node's object,
  * the recorder of the cluster's members, and the lookout for other generations.
  *
- * The rounds share the dispatch, the workers' mailboxes, with the workers. So each call of the
- * rounds is made under the workers' lock, and no request is.
+ * The workers use the dispatch too, so each call of the rounds is made under their lock, and no
+ * request is.
  *
  * The process exits when a stop is complete, or the supervisor is lost. It asks for a restart if
- * daemon_stamp changes, because its sandbox was set up for the earlier state.
- *
- * A bucket's `state` is above ARCHIVE_SHIPS if the archive has another history or key. */
+ * daemon_stamp changes. */
 #include "archived/ship/daemon.h"
 
 #include <poll.h>
@@ -92,8 +90,6 @@ static int64_t now_ms(void)
     return (int64_t)clock_monotonic_ms();
 }
 
-/* Returns a number that changes when the archive's directory is replaced or meta.json appears, or 0
- * if that directory can't be examined. */
 uint64_t daemon_stamp(const struct config *config)
 {
     struct stat info = {.st_ino = 1};

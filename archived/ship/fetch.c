@@ -1,6 +1,4 @@
-/* Reads one object back, and says whether it is intact, corrupt, missing, in a cold storage class,
- * or sealed with a key that this node lacks. Any other failure of the request is returned as an
- * error, and says nothing about the object.
+/* Reads one object back, and judges it.
  *
  * An object's authentication tag covers all its bytes and its name, so its entries needn't be
  * unpacked. */

@@ -79,8 +79,8 @@ void local_close(struct local_log *log)
 
 /* --- Segments --- */
 
-/* Sets the durable end of the log, and adds new segments. The bucket writes beyond that end with
- * direct I/O, so cached pages there would only cost it time. */
+/* The bucket writes beyond the end with direct I/O, so cached pages there would only cost it
+ * time. */
 void local_set_end(struct local_log *log, struct lsn durable)
 {
     log->durable = durable;

@@ -2,7 +2,7 @@
  * also lists its bucket, because a merge may have replaced it.
  *
  * The first sample starts the thread, which never ends. One lock guards the check. It isn't held
- * during requests, so callers never wait for the storage. */
+ * during requests. */
 #include "archived/ship/peer_reader.h"
 
 #include <stdlib.h>

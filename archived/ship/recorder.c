@@ -1,8 +1,6 @@
-/* The node that archives bucket 0 passes the record of the members to recorder_tell. An empty
- * record means that this isn't the node's task now.
- *
- * The thread writes the record whenever it changes, which includes a new leadership. It repeats
- * that hourly, which repairs a lost or corrupt object, and after each interval while it fails.
+/* The recorder's thread writes the record of the members whenever it changes, which includes a new
+ * leadership. It repeats that hourly, which repairs a lost or corrupt object, and after each
+ * interval while it fails.
  *
  * One lock guards the recorder. It isn't held during requests. */
 #include "archived/ship/recorder.h"

@@ -1,12 +1,9 @@
-/* Loads what archived's threads share for their access to the archive: the encryption keys, the CA
- * certificates, and either fixed S3 credentials or the settings of an AWS role, with which
- * temporary ones are fetched. Files come through the opener (common/opener.h). A loader that fails
- * returns false, and explains it in `error`.
+/* Loads the encryption keys, the CA certificates, and either fixed S3 credentials or the settings
+ * of an AWS role. Files come through the opener (common/opener.h).
  *
  * The keys are read once, because a leader must judge all objects by one set of keys. Credentials
  * and certificates are read again at each access_load, so that they can be replaced without a
- * restart. A read that fails leaves the earlier value in place. Secrets are wiped from temporary
- * memory. */
+ * restart. Secrets are wiped from temporary memory. */
 #include "archived/storage/access.h"
 
 #include <errno.h>

@@ -7,8 +7,7 @@
  * uploads have left, but not those that this process is still writing.
  *
  * A failure is ERR_AGAIN, which is worth a retry, if a folder has vanished meanwhile, and otherwise
- * ERR_IO. `get` returns ERR_NOTFOUND for a missing file, and stops reading once it has more than
- * bytes_max. */
+ * ERR_IO. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

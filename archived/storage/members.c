@@ -1,14 +1,11 @@
-/* Reads and writes the archive's membership lists (members.h). A generation that a split has begun
- * falls back on its predecessor's list until it has its own.
+/* Reads and writes the archive's membership lists (members.h).
  *
  * A writer uploads nothing if the highest object already has the merged list, under the present
  * key. It deletes only the lower objects of its own listing.
  *
- * Invariants:
- * 1. An object that the writer could read is deleted only after one of higher rank has all its
- *    entries, or later versions of them. So the highest object always survives. One that is
- *    corrupt, cold or under an unknown key is deleted without having been merged.
- * 2. Two writers may leave two objects with different lists, so readers merge all objects. */
+ * Invariant: an object that the writer could read is deleted only after one of higher rank has all
+ * its entries, or later versions of them. So the highest object always survives. One that is
+ * corrupt, cold or under an unknown key is deleted without having been merged. */
 #include "archived/storage/members.h"
 
 #include <stdio.h>

@@ -1,5 +1,4 @@
-/* Renews the S3 credentials by asking the role's provider, or by reading the file again. If a
- * renewal fails, requests go on with the old credentials.
+/* Renews the S3 credentials by asking the role's provider, or by reading the file again.
  *
  * The thread that finds a renewal due makes it, so an idle store asks nobody. It holds
  * access->renewing meanwhile. The other threads go on with the old credentials while those last,
@@ -26,9 +25,8 @@ enum err renewal_take(struct storage *storage, struct credentials *ret_credentia
     return err;
 }
 
-/* Handles the storage's refusal of *credentials, and returns whether it has put others there. If
- * they are still the shared ones, validity_on_refused marks them as expired. That makes a renewal
- * due, except during the pause after a failure, and makes all threads wait for it. */
+/* If *credentials are still the shared ones, validity_on_refused marks them as expired. That makes
+ * a renewal due, except during the pause after a failure, and makes all threads wait for it. */
 bool renewal_replace(struct storage *storage, struct credentials *credentials)
 {
     struct access *access = storage->access;

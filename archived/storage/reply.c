@@ -1,8 +1,7 @@
 /* Parses replies: expat reads the XML, and jansson the JSON.
  *
- * Servers differ in the order of fields, so a listed item is reported at its closing tag. XML with
- * a DOCTYPE is refused, and long texts are cut. An error's code or message is dropped if it quotes
- * a piece of a secret, because it will be logged. */
+ * Servers differ in the order of fields, so a listed item is reported at its closing tag. Long
+ * texts are cut. */
 #include "archived/storage/reply.h"
 
 #include <expat.h>

@@ -1,15 +1,11 @@
 /* The command line's tasks on an archive share these steps:
  *
- * 1. archive_choose picks the generation: the named one, the only one, or among those that splits
- *    have made of one store.
+ * 1. archive_choose picks the generation.
  * 2. archive_list lists each bucket's objects. Their names alone show gaps, and the latest cut that
  *    all buckets have.
  * 3. archive_identify checks the keys, and reads the store's id and counts from one object's
  *    header.
- * 4. archive_fetch downloads and authenticates an object, and archive_next reads its entries.
- *
- * If a bucket has two histories, `--end` selects one by its *tip*, and the other's objects are then
- * OWNER_FOREIGN. */
+ * 4. archive_fetch downloads and authenticates an object, and archive_next reads its entries. */
 #include "archived/tools/archive.h"
 
 #include <inttypes.h>

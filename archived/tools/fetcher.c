@@ -1,8 +1,6 @@
-/* All queues together stay within FETCH_AHEAD_BYTES_MAX and FETCH_AHEAD_OBJECTS_MAX, apart from the
- * one object that an empty queue always takes.
- *
- * The threads take objects from one list, in the order in which any reader has added them. A thread
- * is started when an object would otherwise wait, so a small archive needs few connections.
+/* The fetcher's threads take objects from one list, in the order in which any reader has added
+ * them. A thread is started when an object would otherwise wait, so a small archive needs few
+ * connections.
  *
  * One lock guards that list, the counts, and the state of each fetch. The results of a fetch belong
  * to its thread while it is running, and to its reader once it is done. */

@@ -1,5 +1,4 @@
-/* Detects forks (forks.h) by the names (forks_show_in_names) or while entries are read
- * (boundaries_match), and selects one history for `--end`.
+/* Detects forks, and selects one history for `--end`.
  *
  * Selecting walks back from the tip, the end of the history. At first all objects of the bucket are
  * foreign, so a restore would ignore them. Then, with the tip as the current point:

@@ -1,7 +1,5 @@
 /* A restored segment grows in REWRITE_DIR, and is renamed into segments/ once it is sealed and
- * synced. An entry whose hash chain disagrees with a boundary is of another history, which is
- * ERR_EXISTS. The caller says up to which entry, valid_idx, an earlier run's log still matches the
- * archive.
+ * synced.
  *
  * To resume, nothing that an earlier run has left is trusted:
  *

@@ -1,9 +1,5 @@
-/* Rebuilds one bucket's log on the local disk (rebuild.h). The result is ERR_CORRUPT if no intact
- * object has the next entry, and ERR_EXISTS if the objects are of two histories. With ERR_OK and
- * ERR_CORRUPT, the log is sealed and intact up to its end.
- *
- * The log is a row of pieces: a piece is a range of entries for which one object has the highest
- * rank. For each piece:
+/* A log is rebuilt as a row of pieces: a piece is a range of entries for which one object has the
+ * highest rank. For each piece:
  *
  * 1. Its entries come from that object, which the fetcher has downloaded ahead.
  * 2. If the object is missing, a leader has probably merged it. The bucket is listed again, and the

@@ -5,7 +5,7 @@
  * a hash of all names, which changes when somebody writes. The survey begins at the generation that
  * has the list of members for the requested one, or for the newest. With `with_later`, it covers
  * all later ones too, and then the earlier ones, since a drill's generation may be newer than that
- * of the running store. The records go back to the command through the descriptor of stdin. */
+ * of the running store. */
 #include <unistd.h>
 #include <xxhash.h>
 

@@ -10,8 +10,7 @@
  *    searched for the deletions that this undoes.
  * 4. It writes backup.json and meta.json. ARCHIVE_TASK_DESCRIBE skips step 3 and backup.json.
  *
- * A resumed restore decides all of this again. Only the logs are kept (journal.h). After a failure,
- * EXIT_NOT_RUN tells the caller that the download is worth keeping. */
+ * A resumed restore decides all of this again. Only the logs are kept (journal.h). */
 #include <jansson.h>
 
 #include "archived/tools/forks.h"

@@ -1,10 +1,7 @@
-/* Puts a set of users in force, and logs refused logins and commands. Without network.users_file
- * there is only `default`, with network.password or none. The operator is the node's own user,
- * which no file can lock out.
- *
- * When the users change, each connection is compared with the new user of the same name. If it has
- * lost a permission or its login's password (account_mark), it takes no further command. No running
- * command is thus ever checked a second time. */
+/* Puts a set of users in force, and logs refused logins and commands. A connection that has lost
+ * anything by that takes no further command, so no running command is ever checked a second time.
+ * Without network.users_file there is only `default`, with network.password or none. The operator
+ * is the node's own user, which no file can lock out. */
 #include "netd/clients/accounts.h"
 
 #include <stdio.h>

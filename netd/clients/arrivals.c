@@ -1,6 +1,4 @@
-/* Bounds the clients' memory (arrivals.h). An arrival is large above ARRIVAL_SMALL_BYTES.
- *
- * Invariants:
+/* An arrival (arrivals.h) is large above ARRIVAL_SMALL_BYTES. The invariants are:
  * - `bytes` is the sum of all clients' held bytes and watched bytes.
  * - A large arrival is in exactly one list: `waiting`, in the order in which they were stopped, or
  *   `coming`, in the order of their last input. A small one is in neither.

@@ -1,12 +1,11 @@
-/* connection.c calls opening_go_on whenever the socket is readable, until it returns ERR_OK
- * (commands may follow) or ERR_PROTOCOL (close the connection) instead of ERR_AGAIN.
+/* Opens a connection, in steps that connection.c calls for:
  *
  * 1. The first byte is peeked at. Unless it begins a TLS handshake, the connection is plain, and
  *    network.tls_only decides whether its commands will be refused.
  * 2. The handshake goes on whenever the socket is readable, up to a limit on its bytes.
  *
- * An iteration of the event loop ("turn") takes at most HANDSHAKES_MAX steps of handshakes. Each
- * takes half a millisecond of the loop, which also carries the replicas' heartbeats. */
+ * An iteration of the event loop takes at most HANDSHAKES_MAX steps of handshakes. Each takes half
+ * a millisecond of the loop, which also carries the replicas' heartbeats. */
 #include "netd/clients/opening.h"
 
 #include <errno.h>

@@ -1,8 +1,6 @@
-/* Writes the pending output of many clients to their non-blocking sockets, with several threads.
- *
- * netd's thread publishes the list by setting `left`, wakes some helpers, and takes part itself.
- * Each thread claims the next output by decrementing `left`. No output is thus sent twice, and a
- * thread that wakes late delays nobody.
+/* To send many clients' outputs, netd's thread publishes their list by setting `left`, wakes some
+ * helpers, and takes part itself. Each thread claims the next output by decrementing `left`. No
+ * output is thus sent twice, and a thread that wakes late delays nobody.
  *
  * `unsent` counts the outputs that aren't finished, plus 1 for netd's thread. If that thread brings
  * it to 0, it returns at once. Otherwise it waits for `done`, which the helper that reaches 0

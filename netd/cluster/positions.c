@@ -6,10 +6,7 @@
  *   RAISING    becomes ON when all live nodes have the format. The router then proposes positions.
  *
  * Appends are held back in UNDECIDED and RAISING, so that a new store's first event has a position,
- * but a wait ends after HOLD_MS_MAX.
- *
- * `had_log` says that this node's disk wasn't empty when netd started; such a node looks for a new
- * store only when an append comes. */
+ * but a wait ends after HOLD_MS_MAX. */
 #include "netd/cluster/positions.h"
 
 #include "common/data_format.h"

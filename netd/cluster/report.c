@@ -117,7 +117,6 @@ static enum node_health health_of(const struct cluster *cluster)
     return NODE_HEALTHY;
 }
 
-/* Hashes the parsed deletion.rules, so that nodes can compare theirs. The result is never 0. */
 uint64_t report_hash_rules(const struct config *config)
 {
     struct retention_rules rules;

@@ -1,8 +1,8 @@
 /* netd's parts in a split, which builds more buckets (children) from the present ones (parents)
  * while the store runs. Bucket 0 commits the *plan*, which names each child's nodes, and the
- * *step*, a counter that fences the parents against writes while it is odd. Each fence is a
- * `round`, an attempt to switch. Until then a child's replicas are *staged*, and one of them, the
- * *divider*, copies its parent's entries. proto/split.h has the protocol.
+ * *step*, a counter that fences the parents against writes while it is odd. Each fence is an
+ * attempt to switch. Until then a child's replicas are *staged*, and one of them, the *divider*,
+ * copies its parent's entries. proto/split.h has the protocol.
  *
  *   split.c           Keeps the newest plan and step, and passes them between bucket 0's replica,
  *                     the other nodes, the supervisor and the local buckets.

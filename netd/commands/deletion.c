@@ -10,12 +10,9 @@
  * A command with several streams isn't atomic, and its error says so. EERASE is *bounded* by
  * versions, and its event id follows from its arguments, so a repeat is a duplicate.
  *
- * EERASE replies with a receipt (erased.c).
- *
  * Of an ask's flags, ACKED spares what a consumer group still needs, ACKNOWLEDGES takes only events
  * that are pending in the group, DEQUEUES moves the stream's start past its leading erased events,
- * and LEADING erases all versions below `number`. HANDLED_LATER from a check means that the command
- * goes on. */
+ * and LEADING erases all versions below `number`. */
 #include "common/partition_map.h"
 #include "proto/deletion.h"
 

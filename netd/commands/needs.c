@@ -1,9 +1,7 @@
 /* Some commands do what another command does, or show more than their keys. Without the checks in
- * this file, a user could use them to get around a rule. A check first asks what is cheap, and
- * parses the arguments only if the user lacks something that they may need.
- *
- * needs_ask_deletion also applies deletion.streams, the setting that lists the streams from which
- * events may be deleted. */
+ * this file, a user could use them to get around a rule, or around deletion.streams. A check first
+ * asks what is cheap, and parses the arguments only if the user lacks something that they may
+ * need. */
 #include "netd/commands/needs.h"
 
 #include "common/assert.h"

@@ -1,10 +1,8 @@
-/* Handles SENTINEL and ROLE, and sends the messages on Sentinel's channels.
+/* Handles SENTINEL and ROLE, and sends the messages on Sentinel's channels when
+ * netd/cluster/contact.c says so.
  *
  * The nodes' addresses are chosen for each client, by how it has connected. A node that is stalled
- * doesn't name itself as the master.
- *
- * netd/cluster/contact.c decides when clients are invited with +switch-master, and when they are
- * dismissed. */
+ * doesn't name itself as the master. */
 #include "netd/commands/sentinel.h"
 
 #include <arpa/inet.h>

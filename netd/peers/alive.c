@@ -1,10 +1,9 @@
 /* Updates what is known of another node when a session with it begins or ends.
  *
- * A node is *alive* exactly while its session is open. The beginning takes the node's version,
- * format and identity from its hello; if this node has no generation yet, as after joining, it
- * adopts the peer's. The end drops all queued and half-received items, so that nothing of one
- * session reaches the next. Each change is logged, and reported once through the on_node
- * callback. */
+ * The beginning takes the node's version, format and identity from its hello; if this node has no
+ * generation yet, as after joining, it adopts the peer's. The end drops all queued and
+ * half-received items, so that nothing of one session reaches the next. Each change is logged, and
+ * reported once through the on_node callback. */
 #include "common/assert.h"
 #include "netd/peers/internal.h"
 

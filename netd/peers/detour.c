@@ -1,12 +1,9 @@
-/* A detour (detour.h) leads through a *neighbour* that gossips that it reaches the node.
- *
- * The neighbour forwards each frame as an item of its own session. The receiver confirms bytes, and
- * the sender pauses while WINDOW_BYTES are unconfirmed.
+/* A detour leads through a *neighbour* that gossips that it reaches the node. The receiver confirms
+ * bytes, and the sender pauses while WINDOW_BYTES are unconfirmed.
  *
  * 1. Without a session, hellos try the direct way and the neighbours in turn, TRY_MS each.
  * 2. After BREAKS_TO_AVOID broken direct sessions in a row, a detour is tried first.
- * 3. A detour ends when both nodes have made a new connection and its probe has arrived. If the
- *    link soon fails again, the next detour lasts longer.
+ * 3. If the link fails again soon after a detour has ended, the next detour lasts longer.
  *
  * On a detour, is_dialled says that a new connection was made, is_proven that our probe has passed
  * on it, and has_proven that the other node's has. */
@@ -43,8 +40,7 @@ static void probe(struct peer_node *node, uint64_t now_ms);
 static struct peer_node *find_third(const struct peer_node *node);
 static void post(struct peer_node *neighbour, const struct msg_detour *detour);
 
-/* Whether the node can forward frames. Detours have no detours, and an older program would take
- * their parts for those of other items. */
+/* Detours have no detours, and an older program would take their parts for those of other items. */
 bool detour_is_neighbour(const struct peer_node *node)
 {
     return node->has_told && node->knows_detours && node->detour.through == NULL &&
@@ -130,8 +126,6 @@ static void post(struct peer_node *neighbour, const struct msg_detour *detour)
 
 /* --- frames in --- */
 
-/* Forwards a detour's frame, or confirms it if it is for this node. Returns whether the caller must
- * process the frame. */
 bool detour_take(struct peer_node *neighbour, const struct msg_detour *detour)
 {
     struct peers *peers = neighbour->peers;
@@ -260,7 +254,6 @@ void detour_on_connection(struct peer_node *node)
     node->gossip_due |= node->alive && node->detour.through != NULL;
 }
 
-/* Chooses the way. Returns the reason if a session must end, and otherwise NULL. */
 const char *detour_tick(struct peer_node *node, uint64_t now_ms)
 {
     struct detour *detour = &node->detour;

@@ -1,8 +1,7 @@
-/* A node's specific listen address is given to a client as it is.
- *
- * A wildcard is replaced by the IP at which this node reaches the other one, or by the IP that the
- * client has dialled if both nodes share a machine. A loopback listener is given only to a client
- * on the same machine. Port 0 means no endpoint. */
+/* Chooses the address that a client is given for another node. A specific listen address is given
+ * as it is. A wildcard is replaced by the IP at which this node reaches the other one, or by the IP
+ * that the client has dialled if both nodes share a machine. A loopback listener is given only to a
+ * client on the same machine. Port 0 means no endpoint. */
 #include "netd/peers/endpoints.h"
 
 #include <arpa/inet.h>

@@ -1,8 +1,6 @@
 /* join_ask tries each address in turn, with the present secret and then the old one. The result is
  * final if a node admits or refuses, or if every address denies the handshake. An unreachable node
- * and a reply that says "again" decide nothing.
- *
- * join_probe makes the same exchange with a request that admits nobody, to learn who is there. */
+ * and a reply that says "again" decide nothing. */
 #include "netd/peers/join.h"
 
 #include <errno.h>
@@ -63,8 +61,7 @@ bool join_ask(const struct config *config, struct peer_tls_keys *keys, struct ms
     return asking.is_answered;
 }
 
-/* Finds out who is at an address. An older program refuses the request, which also proves that it
- * runs. */
+/* An older program refuses the request, which also proves that it runs. */
 enum presence join_probe(const struct config *config, const struct config_peer *peer,
                          uint64_t *ret_node)
 {

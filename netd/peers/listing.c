@@ -5,11 +5,9 @@
  * who they are while a member is missing. One seed reunites a cluster whose addresses have all
  * changed: the hellos tell it where the other nodes are, and it spreads that in the list.
  *
- * The list's entry for a node has a version, an address, and the number of the node's data
- * directory. A hello tells the sender's directory, its addresses, and in `listed` the version of
- * its own entry plus 1. A node is *displaced* if the list has another directory under its index,
- * and its hello is then refused. An address at which a node was *heard* is a further one to
- * dial. */
+ * A hello tells the sender's directory, its addresses, and in `listed` the version of its own entry
+ * plus 1. A node is *displaced* if the list has another directory under its index, and its hello is
+ * then refused. An address at which a node was *heard* is a further one to dial. */
 #include "common/address.h"
 #include "common/assert.h"
 #include "common/config_keys.h"

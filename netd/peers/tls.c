@@ -1,4 +1,4 @@
-/* Implements the TLS between nodes (tls.h) with OpenSSL, which works on the caller's buffers.
+/* Implements the TLS between nodes (tls.h) with OpenSSL.
  *
  * The listener finds a key only for an identity that it would print the same way. A connection
  * counts as open only if the handshake has used that key, and its traffic key is renewed after

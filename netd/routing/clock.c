@@ -8,8 +8,7 @@
  *    clock would be the median. The time is the own clock, clamped to those two.
  *
  * A *proposal* is the first number in a bucket's lane (common/position.h) that is not below the
- * time and is above clock->position, which it then raises. That field only rises, so proposals
- * ascend and lie above every position that this netd has seen, whatever the wall clocks do. */
+ * time and is above clock->position, which it then raises. That field only rises. */
 #include "netd/routing/clock.h"
 
 #include <stdlib.h>
@@ -61,16 +60,14 @@ void node_clock_hear(struct node_clock *clock, uint32_t node, uint64_t wall_ns,
     clock->stale = true;
 }
 
-/* A node's last sample counts even after its session has ended. If that is far ahead, it is
- * replaced by the cluster's time, or it would make a majority with the next clock that goes
- * wrong. */
+/* A node's last sample counts even after its session has ended, so one that is far ahead is
+ * replaced by the cluster's time. */
 void node_clock_on_silence(struct node_clock *clock, uint32_t node, struct clock_reading now)
 {
     if (node_clock_skew_ns(clock, node, now) > (int64_t)delay_ns_max(clock))
         node_clock_hear(clock, node, node_clock_time_ns(clock, now), now.monotonic_ns);
 }
 
-/* Lets the time follow from the nodes that were heard, even if they are no majority. */
 void node_clock_waive_majority(struct node_clock *clock)
 {
     clock->stale |= !clock->needs_no_majority;

@@ -3,7 +3,6 @@
  * leader for locked keys, and `fresh` for the leader's watermark. At each tick, for each route:
  *
  * 1. route_expire fails the calls whose deadline has passed, whether queued or in flight.
- *    route_fail reports "outcome unknown" for a write that may be stored.
  * 2. route_shed refuses queued calls early with ERR_BUSY, if the bucket is overloaded. impatience.h
  *    has the policy.
  *

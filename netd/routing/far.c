@@ -10,8 +10,7 @@
  *    deadline has passed.
  *
  * The revised conditions are equivalent to the original ones, because committed events never begin
- * to match. ERR_FAR ends the append's flight like any other reply, and the append comes back as a
- * new one, after those that were submitted meanwhile. */
+ * to match. */
 #include "netd/routing/far.h"
 
 #include <stdlib.h>

@@ -6,9 +6,7 @@
  * ended, and on_bucket_up makes them subscribe again, and read what they have missed.
  *
  * At most one replica is followed at a time, and the router drops the tails of all others. Every
- * reply to a follow_req comes from the followed replica.
- *
- * FOLLOW_BUCKET stands for a subscription to the whole bucket instead of one partition. */
+ * reply to a follow_req comes from the followed replica. */
 #include "common/partition_map.h"
 #include "netd/routing/internal.h"
 

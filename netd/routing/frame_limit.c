@@ -3,8 +3,8 @@
  *
  * 1. Time is cut into windows of 50 ms. Each window's mean latency of appends follows from Little's
  *    law: the integral of the open appends over time, divided by the appends that were sent.
- * 2. Every 20th window is a *trial*, which runs with the limit that isn't in use.
- * 3. The high limit wins a trial if its latency is at least 10 % lower than the low one's.
+ * 3. Every 20th window is a trial of the other limit. The high limit wins it if its latency is at
+ *    least 10 % lower than the low one's.
  * 4. A counter goes up with each win, and down with each loss. The high limit is used once it
  *    reaches WINS_MAX, and the low one once it is back at 0, so that noise doesn't flip the choice.
  *

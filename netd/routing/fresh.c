@@ -1,16 +1,12 @@
-/* Works out the `need` of each read (fresh.h):
- *
- * 1. Read your writes (CONSISTENCY_NODE): each reply to a write is noted before the client sees it,
- *    in a small hash table of *cells*, by stream and by event id. A read needs its cell's
- *    watermark. A collision only raises that.
- * 2. Linearizable reads: all waiting reads share the next round of questions to the leader.
- * 3. A read of a whole bucket waits for a round if it must go to the witness, and there is none.
- *
- * WRITE_FORGOTTEN stands for the writes of the netd before this one.
+/* Works out the `need` of each read (fresh.h). Each reply to a write is noted before the client
+ * sees it, in a small hash table of *cells*, by stream and by event id. A read needs its cell's
+ * watermark, and a collision only raises that. A read that must go to the witness waits for a round
+ * if there is none.
  *
  * The invariant is that a `need` may be too high, which only delays a read, but is never too low.
  * The one exception is in fresh_on_refusal. In recent_until_ms, 0 means that no write of that kind
- * is recent, and UINT64_MAX that the next tick starts its time. */
+ * is recent, and UINT64_MAX that the next tick starts its time. WRITE_FORGOTTEN stands for the
+ * writes of the netd before this one. */
 #include "netd/routing/fresh.h"
 
 #include <stdio.h>

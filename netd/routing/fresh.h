@@ -6,9 +6,8 @@
  * - For CONSISTENCY_NODE that is the end of the last write through this netd which the read can
  *   show. Writes are noted by stream and by event id, so reads of other streams don't wait.
  * - For CONSISTENCY_LINEARIZABLE it is the watermark that the leader reports after the read has
- *   arrived (Raft's read index; Ongaro, 6.4). Reads share these questions, in rounds, as Raft's
- *   reads share heartbeats. A prepare moves no watermark, so while the bucket has open prepares,
- *   reads of streams go to the witness.
+ *   arrived (Raft's read index; Ongaro, 6.4). Reads share these questions, in rounds. A prepare
+ *   moves no watermark, so while the bucket has open prepares, reads of streams go to the witness.
  *
  * The *witness* is the replica that answered the last round as the leader, provided that no other
  * one has acknowledged a write since. A read of a whole bucket has no `need`. While a write that it

@@ -1,14 +1,12 @@
 /* Tracks the appends that wait in their leader's wait queue for a key that a transaction has
- * locked. The leader says so with the reply `waits`.
+ * locked.
  *
  * Such an append leaves its frame, so that later appends can go on, and stays in route->line until
  * its real reply comes. The leader keeps each connection's order, but only while it has that queue.
  *
  * If the leader is lost, or has refused an append, line_recall sends them all again. It puts them
- * before all later appends, in the order of their submission, and begins a new *epoch*. Appends are
- * numbered within an epoch, and a leader refuses those of an older one, so a delayed copy can't
- * change the order. Each recalled append that had no reply is marked as perhaps stored
- * (`maybe`). */
+ * before all later appends, in the order of their submission, and begins a new epoch (router.h).
+ * Each recalled append that had no reply is marked as perhaps stored (`maybe`). */
 #include "netd/routing/internal.h"
 
 void line_add(struct target *target, struct call *call)

@@ -1,7 +1,6 @@
 /* Tells a replica that is stalled from one that is only slow, and takes calls back from a stalled
- * one. route->leader is the leader's node + 1, or 0 if unknown. A replica's process may hang while
- * its node lives. A call that is sent again costs its work and its bytes twice, so that happens
- * only if nothing shows that the first copy is advancing.
+ * one. A replica's process may hang while its node lives. A call that is sent again costs its work
+ * and its bytes twice, so that happens only if nothing shows that the first copy is advancing.
  *
  * A replica is *silent* if a call has had no reply for SILENCE_MS_MAX. These extend that time:
  * - Late replies, or pieces of a large one, keep arriving. The replica then only has a backlog.

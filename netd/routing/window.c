@@ -1,5 +1,5 @@
-/* A frame's duration is modelled as a fixed time, for the disk and the distance, plus a time for
- * its bytes.
+/* Adapts the limit of a frame's bytes. Its duration is modelled as a fixed time, for the disk and
+ * the distance, plus a time for its bytes.
  *
  * 1. The fixed time is the duration of the last frame of the minimum size, or of any quicker one.
  * 2. After each frame, the limit is set so that the bytes would take FRAME_MS plus half of the

@@ -1,6 +1,4 @@
-/* Implements CAUGHTUP (caught_up.h). A source's position here is a version or a sequence.
- *
- * A source goes from REPLAY_UNKNOWN through REPLAY_READING to REPLAY_DONE, and
+/* With CAUGHTUP, a source goes from REPLAY_UNKNOWN through REPLAY_READING to REPLAY_DONE, and
  * subscription->replaying counts the sources that aren't done. A source is done when its next
  * position reaches its end. It is also done when a replica that has all events up to the source's
  * watermark has no more, as after a deletion. The notice is sent once, after the `position` pushes
@@ -40,9 +38,7 @@ bool caught_up_end_chunk(struct source *source, const struct msg_events_reply *c
     return !source_is_replaying(source) || chunk->more;
 }
 
-/* Whether some source can go on towards its end. While one can, the finished ones read no history.
- * The search begins at the source whose turn it is, because the sources before that one finish
- * first. */
+/* The search begins at the source whose turn it is, because those before it finish first. */
 bool caught_up_has_priority(const struct subscription *subscription)
 {
     const uint32_t count = subscription->source_count;

@@ -1,5 +1,4 @@
-/* Feeds a subscription to an ordered key, such as $all. LATEST starts after the stored events, and
- * CAUGHTUP asks for a notice when they have all been pushed.
+/* Feeds a subscription to an ordered key, such as $all.
  *
  * 1. With LATEST or CAUGHTUP, the source first asks for the end of the store.
  * 2. With CAUGHTUP, it reads up to that end, and then sends the notice.

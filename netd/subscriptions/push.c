@@ -1,10 +1,7 @@
-/* A subscription's push is written whole or not at all, so a caller that finds no room can repeat
- * it.
- *
- * Only `message` takes a cursor, its running number. At most `window` messages may be
- * unacknowledged. `position` tells where a filtered subscription goes on, and `caughtup` that the
- * stored events are through. All messages of a subscription begin with the same bytes, which are
- * formatted once. */
+/* Writes a subscription's pushes, each whole or not at all, so a caller that finds no room can
+ * repeat it. Only `message` takes a cursor, its running number, and at most `window` messages may
+ * be unacknowledged. All messages of a subscription begin with the same bytes, which are formatted
+ * once. */
 #include "netd/subscriptions/push.h"
 
 #include "common/assert.h"

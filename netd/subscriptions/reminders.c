@@ -1,4 +1,4 @@
-/* A budgeted reminder costs the number of sources that its callback has looked at.
+/* Rings the reminders. A budgeted one costs the number of sources that its callback has looked at.
  *
  * All reminders are set for about the same time ahead, so a plain queue keeps them in order. Each
  * tick rings all punctual ones that are due, and budgeted ones while there is credit. The credit

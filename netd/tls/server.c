@@ -1,8 +1,6 @@
-/* Serves TLS 1.2 and 1.3 to clients, with OpenSSL on non-blocking sockets, and without session
- * resumption.
- *
- * Once a second, tls_server_tick checks the certificate's files, and loads them if they have
- * changed. If that fails, the last certificate stays in use. Open connections keep theirs.
+/* Serves TLS 1.2 and 1.3, without session resumption. Once a second, tls_server_tick checks the
+ * certificate's files, and loads them if they have changed. If that fails, the last certificate
+ * stays in use. Open connections keep theirs.
  *
  * tls_read and tls_write return like recv and send: errno is EAGAIN if the socket must be awaited,
  * and EPROTO if the connection is lost. Reading goes on even while the socket is full; see "The

@@ -4,8 +4,7 @@
  * A tick only looks after the transactions that wait for admission to their keys (start.c), and
  * adapts the limit of that wait.
  *
- * New transactions wait while the jobs take too much memory, and room_made says that this has just
- * ended. A forgotten job runs to its end, but reports to nobody. */
+ * A forgotten job runs to its end, but reports to nobody. */
 #include "netd/transactions/start.h"
 
 #include <stdlib.h>

@@ -1,10 +1,8 @@
-/* Plans a two-phase commit, which transaction.c carries out. Each key may have events, guards on
- * its streams, and conditions. The transaction may also acknowledge events for consumer groups.
+/* Plans a two-phase commit, which transaction.c carries out.
  *
  * 1. The keys are sorted by bucket, and then by value. Every transaction takes its locks in this
  *    one order, so transactions can't deadlock.
- * 2. The last key with events is the commit key. Its append will be the commit record, and recovery
- *    finds that by the id of its first event.
+ * 2. Recovery finds the commit record by the id of the commit key's first event.
  * 3. Each bucket with keys or acknowledgements gets one prepare. The commit key is prepared without
  *    its events, so that its guards and conditions are checked and it is locked.
  * 4. If the last prepare would have only the commit key, it is left out. The commit's append makes

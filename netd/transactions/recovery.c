@@ -1,5 +1,5 @@
 /* Ends the holds that no client waits for. A transaction is committed exactly if its commit record
- * is stored, whose first event has the id commit_event. There are two cases:
+ * is stored. There are two cases:
  *
  * 1. An attempt has failed, and can't commit any more. Its coordinator aborts each prepare.
  * 2. A leader reports a hold as overdue, perhaps because its coordinator has crashed. The commit

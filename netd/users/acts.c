@@ -1,9 +1,6 @@
 /* Looks up what ACL rules can name, in any case: commands, subcommands and Redis's categories. An
  * act's index in acts->list is its bit in a user's permissions. The list has all commands first,
- * and then all subcommands.
- *
- * If there is no match, acts_find returns acts->count, acts_find_sub the command itself, and
- * category_find 0 instead of the category's bit. */
+ * and then all subcommands. */
 #include "netd/users/acts.h"
 
 #include <stdio.h>

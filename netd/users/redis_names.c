@@ -1,5 +1,5 @@
-/* A module's command, such as json.get, is known by the part before its dot. Each list of names is
- * a string of words, with a space after each. */
+/* Lists Redis's names, in strings with a space after each word. A module's command, such as
+ * json.get, is known by the part before its dot. */
 #include "netd/users/redis_names.h"
 
 #include <strings.h>

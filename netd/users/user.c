@@ -3,9 +3,8 @@
  * `acts` has a bit for each act (acts.h) that is allowed, and `named` for each whose last rule
  * named it, instead of a category. Key patterns give read or write permission.
  *
- * Passwords are kept only as SHA-256, and compared in constant time. A login's "mark" is 64 bits of
- * its password's hash, never 0. After the users have changed, user_keeps tells by it whether a
- * connection may go on: its user must have lost neither that password nor any permission. */
+ * Passwords are kept only as SHA-256, and compared in constant time. A login's mark is 64 bits of
+ * its password's hash, never 0. */
 #include "netd/users/user.h"
 
 #include <ctype.h>
@@ -364,8 +363,7 @@ void user_finish(struct user *user, const struct acts *acts)
 
 /* --- logins and permissions --- */
 
-/* `user` may be NULL. A hash is compared even then, so that the time doesn't reveal an unknown
- * name. */
+/* A hash is compared even for NULL, so that the time doesn't reveal an unknown name. */
 bool user_logs_in(const struct user *user, struct span password, uint64_t *ret_mark)
 {
     static const uint8_t nobody[PASSWORD_HASH_LEN];

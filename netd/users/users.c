@@ -1,9 +1,6 @@
 /* Parses the text of network.users_file, whose comments follow secret_file.h. user.c applies the
  * rules. Any error, also a repeated name, refuses the whole text. The users are sorted by name, for
- * bisection.
- *
- * If no line defines `default`, it is added with all permissions. It is enabled only if
- * default_password isn't empty, and then has that password. */
+ * bisection. */
 #include "netd/users/users.h"
 
 #include <stdlib.h>

@@ -1,7 +1,6 @@
 /* Each partition's `$deletions` is read in pages with ESCAN, and the heads of the pages are merged
  * by time, so memory stays bounded. A corrupt event fails its whole page. The page's first event is
- * then read alone, and skipped if it is the corrupt one. Whatever is left out is named on stderr,
- * and sets `has_gaps`. */
+ * then read alone, and skipped if it is the corrupt one. Whatever is left out sets `has_gaps`. */
 #include "supervisor/client/deletion_log.h"
 
 #include <stdio.h>

@@ -2,8 +2,7 @@
  * or parked events in pages of XPENDING. A failed request is reported on stderr, and Redis's
  * several errors for a missing group become one message.
  *
- * XPENDING lists the parked events, the dead letters, under the pseudo-consumer GROUP_PARKED.
- * `least` and `most` bound the command's further arguments. */
+ * XPENDING lists the parked events, the dead letters, under the pseudo-consumer GROUP_PARKED. */
 #include "supervisor/client/group_target.h"
 
 #include <stdio.h>

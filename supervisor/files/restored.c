@@ -1,7 +1,6 @@
-/* To install a restored store, the node's own data is removed under the directory's lock. If that
- * ever had an event, the restored store is dropped with a warning instead. Then the buckets are
- * moved in, and meta.json last, because no node starts on buckets without it. Each move is synced
- * and may be repeated, so the next start finishes an interrupted one. */
+/* To install a restored store, the node's own data is removed under the directory's lock. Then the
+ * buckets are moved in, and meta.json last, because no node starts on buckets without it. Each move
+ * is synced and may be repeated, so the next start finishes an interrupted one. */
 #include "supervisor/files/restored.h"
 
 #include <errno.h>

@@ -1,7 +1,4 @@
-/* Verifying calls on_wrong for each lookup table that is corrupt or outdated, unless a running node
- * has removed it meanwhile.
- *
- * A table with right checksums may still lack a key. So `verify` adds up the hashes of each
+/* A lookup table with right checksums may still lack a key. So `verify` adds up the hashes of each
  * segment's entries, and compares that with what the segment's index gives now. */
 #include "supervisor/files/table_files.h"
 

@@ -1,6 +1,6 @@
 /* Checks that a segment's index leads to an event: by its id, by its stream and version, by its
- * partition and sequence, and by each of its terms. Here `position` is the event's offset in its
- * segment's file. A summary only has to know the event's id, stream and terms. */
+ * partition and sequence, and by each of its terms. A summary only has to know the event's id,
+ * stream and terms. */
 #include "supervisor/files/verify_index.h"
 
 #include "bucketd/core/index/terms.h"
@@ -87,7 +87,6 @@ static void ignore_line(void *ctx, const struct index_line *line)
     (void)line;
 }
 
-/* Reads a summary's whole file, to find corruption in the pages that no lookup has touched. */
 enum err verify_summary_pages(struct disk *disk, uint64_t first, uint64_t disk_id)
 {
     char path[INDEX_SUMMARY_PATH];

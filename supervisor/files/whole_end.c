@@ -1,6 +1,5 @@
-/* A write that is on its way to the disk looks like a corrupt one, but not for long. So if the scan
- * ends in a torn batch, it is repeated after WRITE_S. The segment counts as damaged only if it is
- * then still torn at the same offset. */
+/* A write that is on its way to the disk looks like a corrupt one, but not for long. So a scan that
+ * ends in a torn batch is repeated after WRITE_S. */
 #include "supervisor/files/whole_end.h"
 
 #include <unistd.h>

@@ -3,7 +3,7 @@
  * - A node refuses to start if the limit of open files is below what its neediest process must
  *   have. Each process later divides that limit among its uses by itself.
  * - Caches whose size the operator hasn't set shrink in proportion on a small machine, and grow on
- *   a large one. The block cache's size before that growth is *assured*.
+ *   a large one. The block cache's size before that growth is its assured size.
  * - While the node runs, the block cache may exceed its assured size only as far as the machine
  *   keeps a reserve of available memory. */
 #include "supervisor/node/allowance.h"

@@ -9,8 +9,7 @@
  *    starts only after it has ended.
  *
  * split.c waits for that end before it removes the children's directory, and erasures wait for the
- * removal, so no late upload brings erased content back. The staged processes are the supervisor's
- * children from `count` to `end` - 1. */
+ * removal, so no late upload brings erased content back. */
 #include "supervisor/node/internal.h"
 
 #define LAG_MS_MAX 5000U

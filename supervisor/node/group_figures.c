@@ -1,6 +1,5 @@
 /* The buckets' parts of a consumer group are added up by their label, and their oldest pending
- * event counts. Only the GROUP_FIGURES_MAX groups with the oldest pending events are written, which
- * bounds the number of metrics. */
+ * event counts. */
 #include "supervisor/node/group_figures.h"
 
 #include <stdlib.h>

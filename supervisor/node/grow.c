@@ -28,8 +28,8 @@ static void on_roster(struct node *node);
 static void save_meta(struct node *node, uint64_t now_ms);
 static void restart_alone(struct node *node, uint64_t now_ms);
 
-/* Finds the buckets to run. With a list, those are the ones on this disk, wanted or not; the
- * leaders of the others will ask for them. */
+/* With a list, all buckets on this disk run, wanted or not; the others' leaders will ask for
+ * them. */
 unsigned grow_find_buckets(struct node *node, uint32_t *ret_buckets)
 {
     const struct config *config = node->config;
@@ -47,8 +47,7 @@ unsigned grow_find_buckets(struct node *node, uint32_t *ret_buckets)
     return count;
 }
 
-/* Logs how the buckets are spread. Work is spread by buckets, so nodes beyond their number are of
- * little use. */
+/* Work is spread by buckets, so nodes beyond their number are of little use. */
 void grow_log_placement(const struct node *node)
 {
     const struct config *c = node->config;
@@ -72,8 +71,7 @@ void grow_log_placement(const struct node *node)
 
 /* --- A single node opens --- */
 
-/* Opens the node. One that is open already tells netd again, which may have found the port
- * taken. */
+/* A node that is open already tells netd again, which may have found the port taken. */
 enum err grow_open(struct node *node, struct buf *error)
 {
     struct config *config = node->config;
@@ -178,8 +176,8 @@ static void on_roster(struct node *node)
         node->supervisor.config.buckets_stop_first = true;
 }
 
-/* Forgets a released replica. meta.json changes first, because a bucket that it names and that has
- * no directory counts as lost. */
+/* meta.json changes first, because a bucket that it names and that has no directory counts as
+ * lost. */
 void grow_on_released(struct node *node, uint32_t bucket)
 {
     const struct layout_path path = layout_bucket(node->config->dir, bucket);

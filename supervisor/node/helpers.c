@@ -1,11 +1,6 @@
 /* Each helper is a row of `rows`, and one that isn't configured or installed is NULL. A split has a
- * second archived.
- *
- * webd starts once its port can be bound. The listening socket stays open between its processes, so
- * browsers wait instead of being refused.
- *
- * helper_look kills a helper that hangs: one that stays idle (patience.c) although connections wait
- * to be accepted, or its report is overdue. */
+ * second archived. webd's listening socket stays open between its processes, so browsers wait
+ * instead of being refused. */
 #include "supervisor/node/helpers.h"
 
 #include <errno.h>

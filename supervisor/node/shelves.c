@@ -1,10 +1,5 @@
 /* A shelf is an anonymous file of a sealed length, with one descriptor that can write and one that
- * can't. It takes memory only where it is written, so its blocks tell its use. Once a second, the
- * limit for all shelves is fitted to the machine's available memory, and divided among the buckets
- * that run. If shelves can't be made, there are none, and reads ask the buckets.
- *
- * The limit stays between the assured size, which doesn't depend on free memory, and the configured
- * capacity. */
+ * can't. It takes memory only where it is written, so its blocks tell its use. */
 #include "supervisor/node/shelves.h"
 
 #include <errno.h>

@@ -1,10 +1,5 @@
-/* The supervisor's three decisions about a split:
- *
- * - split_judge says whether a plan that arrives is ignored, stored, or switched to.
- * - split_next_chore says what the running node does next. The replaced parents wait in
- *   DIR/previous until all children serve.
- * - swap_next_step says which rename follows a switch. It depends only on meta.json and on which
- *   directories exist, so an interrupted swap goes on like any other. */
+/* Makes the decisions of split_rules.h. The replaced parents wait in DIR/previous until all
+ * children serve. A swap's next step depends only on meta.json and on which directories exist. */
 #include "supervisor/node/split_rules.h"
 
 #include "common/generation.h"

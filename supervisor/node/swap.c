@@ -1,6 +1,5 @@
 /* At the first start after a switch, the parents move from DIR/buckets to DIR/previous/GENERATION,
- * and the children from DIR/next/buckets to DIR/buckets. Tools call swap_check_complete, and refuse
- * a directory in which that is unfinished.
+ * and the children from DIR/next/buckets to DIR/buckets.
  *
  * GENERATION is the id that the store has had since the switch, so each split retires its parents
  * to a new name. swap_complete looks which directories exist, takes the first of these steps that
@@ -92,8 +91,6 @@ enum err swap_remove_parents(const char *dir, struct buf *error)
     return datadir_sync_dir(is_gone ? dir : previous.text, error);
 }
 
-/* Returns the bucket count that meta.json has now, or 0 if it can't be read. A backup or a check of
- * a running node calls this to notice a switch, which voids what it has read meanwhile. */
 uint32_t swap_read_count(const char *dir)
 {
     struct buf ignored = {0};

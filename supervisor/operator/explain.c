@@ -1,7 +1,6 @@
 /* Checks that a subcommand of `sierradb` can work on a data directory, and otherwise says on stderr
  * why not and what to do. The directory must exist, be readable by this user, not belong to the
- * original SierraDB (an earlier program of the same name), and have a meta.json. `to_node` says
- * that the command wants the node that runs there, rather than its files. */
+ * original SierraDB (an earlier program of the same name), and have a meta.json. */
 #include "supervisor/operator/explain.h"
 
 #include <dirent.h>

@@ -1,6 +1,5 @@
 /* Each source is scanned backwards in pages that have only numbers and times, and the pages are
- * merged by time until enough events are found. newest_read then fetches the chosen events, oldest
- * first, and skips any that was deleted meanwhile.
+ * merged by time until enough events are found.
  *
  * A `position` here is an event's number in its source: a version, a sequence, or a position if the
  * source is the global order. If the selection is `of_all`, the server applies its filter;

@@ -1,6 +1,5 @@
 /* Refuses arguments that only look like a local path, since a backup would otherwise land on this
- * machine unnoticed. If such a file exists already, paths_check only warns. Messages never quote
- * the argument, because a URL may hold a password. */
+ * machine unnoticed. Messages never quote the argument, because a URL may hold a password. */
 #include "supervisor/operator/paths.h"
 
 #include <ctype.h>

@@ -1,8 +1,6 @@
-/* For its placeholders, an import tracks where the imported lines of each partition end, and where
- * the store ended.
- *
- * If the store has gone on further, the placeholder is only looked up, and counts as left out
- * unless an earlier run has stored it. */
+/* Tracks where the imported lines of each partition end, and where the store ended. If the store
+ * has gone on further, a placeholder is only looked up, and counts as left out unless an earlier
+ * run has stored it. */
 #include "supervisor/operator/placeholders.h"
 
 #include <stdlib.h>
@@ -90,8 +88,8 @@ void placeholders_on_end(struct placeholders *placeholders, uint32_t partition, 
         ends->of_store = resp_text_number(last.text) + 1;
 }
 
-/* Returns the placeholder for a line. A deletion comes after the events that it deletes. So if it
- * is the first line of its partition, these lines continue an earlier copy. */
+/* A deletion comes after the events that it deletes. So if it is the first line of its partition,
+ * these lines continue an earlier copy. */
 struct event_line placeholders_adapt(const struct placeholders *placeholders, uint32_t partition,
                                      const struct event_line *line)
 {
@@ -104,8 +102,7 @@ struct event_line placeholders_adapt(const struct placeholders *placeholders, ui
                                .timestamp_ms = line->timestamp_ms};
 }
 
-/* Takes the reply to a placeholder's append. Returns false after an error that may be temporary.
- * Older nodes refuse a placeholder as invalid. */
+/* Older nodes refuse a placeholder as invalid. */
 bool placeholders_on_reply(struct placeholders *placeholders, struct span reply)
 {
     static const char *const lasting[] = {"-WRONGVER ", "-INVALIDARG ", "-NOPERM ", "-EXISTS "};

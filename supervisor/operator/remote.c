@@ -1,7 +1,6 @@
 /* Logs in with HELLO. The password comes from --password-file, REDISCLI_AUTH or the terminal: never
  * from the command line, which every user of the machine can read. The terminal is asked if there
- * is no password yet, and --user is given or the node replies NOAUTH. remote_log_in returns
- * ERR_INVALID for a refused login, and explains any error in `why`. */
+ * is no password yet, and --user is given or the node replies NOAUTH. */
 #include "supervisor/operator/remote.h"
 
 #include <fcntl.h>

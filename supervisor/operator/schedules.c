@@ -1,5 +1,5 @@
-/* An export shows a schedule's due time. An import tracks the streams whose last line is a
- * schedule, and those whose last retention setting is in force, and warns of both in the end.
+/* An import tracks the streams whose last line is a schedule, and those whose last retention
+ * setting is in force, and warns of both in the end.
  *
  * A schedule is an event of the type $scheduled, whose copy will have the type `due_name`. A later
  * event in its stream ends the wait. Retention settings appear in an export as records of

@@ -1,6 +1,5 @@
-/* Builds the JSON object of a split's plan. The generations, which name the old and the new
- * buckets' folders in the archive, appear only if the store has one. Scripts rely on the keys: none
- * may be renamed or left out. */
+/* Builds the JSON object of a split's plan. Scripts rely on its keys: none may be renamed or left
+ * out. */
 #include "supervisor/operator/split_json.h"
 
 #include "common/assert.h"

@@ -1,6 +1,6 @@
 /* `sierradb cluster status --wait` is over when the cluster is *settled*: it reports no problem,
- * and no replica is moving. It goes on for up to LINGER_MS_MAX while leaders are about to move, but
- * that never makes the command fail. --timeout needs a unit, except for 0. */
+ * and no replica is moving. It goes on for up to LINGER_MS_MAX while leaders are about to move.
+ * --timeout needs a unit, except for 0. */
 #include "supervisor/operator/status_wait.h"
 
 #include <stdio.h>

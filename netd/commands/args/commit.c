@@ -1,7 +1,5 @@
-/* Parses ECOMMIT: first its head, and then one clause at a time.
- *
- * The parser only checks the arguments, and its results are views into them. Events and guards are
- * numbered separately from 0, and an error names its clause by that number.
+/* Parses ECOMMIT: first its head, and then one clause at a time. Events and guards are numbered
+ * separately from 0, and an error names its clause by that number.
  *
  * A guard's `length` is the version plus 1 for EXPECT, and the token's watermark for INTACT. */
 #include "netd/commands/args/commit.h"

@@ -115,8 +115,8 @@ static bool trim_is_no_time(struct args *args, const struct trim_args *trim)
     return false;
 }
 
-/* Parses a list of ids into versions. An id that no event can have becomes NO_VERSION, which
- * versions_sort drops, and is noted for a warning in the log (args_doubt). */
+/* An id that no event can have becomes NO_VERSION, which versions_sort drops, and is noted for a
+ * warning in the log (args_doubt). */
 bool args_versions(struct args *args, struct buf *versions)
 {
     while (args->left > 0) {
@@ -157,7 +157,6 @@ static int compare_versions(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* Parses the options of XDELEX and XACKDEL, and returns their list of ids unparsed. */
 bool args_dequeue(struct args *args, bool *ret_acked, struct args *ret_ids)
 {
     static const char no_count[] = "Number of IDs must be a positive integer";

@@ -1,6 +1,5 @@
 /* A consumer group starts at the end ($), after an id of its key, or after a position or a time,
  * which the size of the number tells from an id. All settings but ORDER can be changed later.
- * filter_each_word turns a stored filter back into arguments, for replies.
  *
  * The start goes into req->number: GROUP_AT_END, the number of the first event, or a position if
  * GROUP_AFTER_POSITION is set. */

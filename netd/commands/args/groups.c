@@ -1,6 +1,5 @@
-/* Parses the keys, names, ids and options of the commands for consumer groups.
- *
- * A well-formed id that no event can have is no error, and gets the number NO_EVENT. */
+/* Parses the arguments of the commands for consumer groups. A well-formed id that no event can have
+ * is no error, and gets the number NO_EVENT. */
 #include "netd/commands/args/groups.h"
 
 #include "common/event_tags.h"

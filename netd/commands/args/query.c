@@ -1,8 +1,6 @@
-/* Parses the queries of EQUERY, EUNLESS and group filters.
- *
- * The query is packed as a filter (proto/filter.h): its key, its patterns, and then its items. Each
- * option may be given once. Items, types and tags are each limited to QUERY_WORDS_MAX, over all
- * conditions of a transaction together. */
+/* Parses the queries of EQUERY, EUNLESS and group filters. A query is packed as a filter
+ * (proto/filter.h): its key, its patterns, and then its items. Items, types and tags are each
+ * limited to QUERY_WORDS_MAX, over all conditions of a transaction together. */
 #include "netd/commands/args/query.h"
 
 #include "common/stream_name.h"

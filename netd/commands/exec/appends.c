@@ -4,8 +4,7 @@
  * events that XACK names are pending.
  *
  * 1. exec_appends_prepare runs the queued appends' handlers, which only collect their events in the
- *    request. HANDLED_LATER means that all is well so far, HANDLED_STALL that the client must wait,
- *    and any other result a refusal.
+ *    request.
  * 2. exec_appends_send submits them. The outcome goes to exec->go_on, or to exec->on_failure.
  * 3. exec_appends_answer then writes one command's reply at a time.
  *
@@ -67,8 +66,7 @@ enum handled exec_appends_prepare(struct exec *exec, struct buf *error)
     return handled == HANDLED_LATER ? exec_appends_plan(exec) : handled;
 }
 
-/* Begins one append command. Its exec_append keeps the flags of the earlier commands until
- * exec_append_end. */
+/* The command's exec_append keeps the flags of the earlier commands until exec_append_end. */
 void exec_append_begin(struct exec *exec, const struct command *command)
 {
     struct request *request = exec->request;
@@ -101,8 +99,7 @@ void exec_append_end(struct exec *exec)
     all->given_key |= before.given_key;
 }
 
-/* Chooses between one entry and two phases. One entry needs appends, a single partition key, and
- * all acknowledged events in that key's partition. */
+/* One entry needs appends, a single partition key, and all acknowledged events in its partition. */
 enum handled exec_appends_plan(struct exec *exec)
 {
     if (exec->append_count == 0 || !exec_has_one_key(exec) ||

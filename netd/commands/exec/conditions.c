@@ -55,8 +55,8 @@ enum handled exec_conditions_prepare(struct exec *exec, struct buf *error)
     return HANDLED_LATER;
 }
 
-/* Counts a failed condition. In a cluster, it also makes the connection's next read of that
- * partition see what the leader saw, so that a retry finds the matching event. */
+/* In a cluster, the next read sees what the leader saw, so that a retry finds the matching
+ * event. */
 void exec_conditions_failed(struct exec *exec, const struct msg_fail_reply *failure)
 {
     struct services *services = exec->request->services;
@@ -73,7 +73,6 @@ void exec_conditions_failed(struct exec *exec, const struct msg_fail_reply *fail
     }
 }
 
-/* Returns the partition key of all appends, or the nil UUID if there is none or several. */
 struct uuid exec_written_key(const struct exec *exec)
 {
     for (uint32_t i = 1; i < exec->append_count; i++)

@@ -1,9 +1,5 @@
 /* Handles XGROUP, XACK and XNACK.
  *
- * A start_ function parses the arguments, checks that the data format allows the command, and asks
- * each bucket concerned. Its on_ function writes the client's reply, mostly from the sum of their
- * counts.
- *
  * A command isn't atomic across buckets, but repeating a bucket's part changes nothing. So if one
  * bucket fails, the error tells the client to send the command again.
  *

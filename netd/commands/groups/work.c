@@ -1,8 +1,6 @@
-/* group_start copies the arguments into a `group_work`, which lives until the reply is written or
- * the client leaves. It also draws a random token, by which a bucket recognises a repeated request.
- * group_ask sends the request to each bucket of the key, and group_ask_places sends each bucket
- * only its own events, sorted and without duplicates. The command's callback runs once, when all
- * have replied or failed. */
+/* Starts the commands for consumer groups, and asks their buckets. A `group_work` has a copy of the
+ * arguments, and lives until the reply is written or the client leaves. It also has a random token,
+ * by which a bucket recognises a repeated request. */
 #include "netd/commands/groups/work.h"
 
 #include <stdio.h>

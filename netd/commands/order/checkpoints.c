@@ -1,10 +1,9 @@
 /* Checks and writes the checkpoints of ordered reads, so that a projection notices when the store
  * no longer has the events that it has processed.
  *
- * A checkpoint is POSITION@HISTORY. The store's lineage (proto/lineage.h) tells up to which
- * position two histories agree. A checkpoint is refused with the last shared position if it belongs
- * to a history that a restore has cut off, or if the store has never reached it. A *bare* position,
- * with the history 0, may be any time, and needn't have been reached.
+ * A checkpoint (proto/lineage.h) is refused with the last shared position if it belongs to a
+ * history that a restore has cut off, or if the store has never reached it. A *bare* position, with
+ * the history 0, may be any time, and needn't have been reached.
  *
  * A rollback of the data directory leaves no trace in the lineage. It shows as a checkpoint beyond
  * the store's end or, on a single node, within the *gap* between its last event before its start
@@ -73,8 +72,7 @@ bool checkpoints_accept_position(struct request *request, struct reader_checkpoi
     return false;
 }
 
-/* Writes the checkpoint that ends a page. `is_given` says that the client has named this position.
- * A position that the next read would refuse stays bare, with the history 0. While the gap is out
+/* A position that the next read would refuse stays bare, with the history 0. While the gap is out
  * of date, a position that the client hasn't given belongs to an event that has ended the gap, and
  * so is valid. */
 void checkpoints_write(const struct request *request, struct buf *out, uint64_t position,

@@ -3,9 +3,7 @@
  *
  * Each command is parsed into the same `ordered_args`, which read.c then runs. Before that, the
  * read is *admitted*: the data format is raised to one with positions if it is lower, and the
- * command waits or is refused until all nodes understand what it needs.
- *
- * An admit function returns HANDLED_LATER if the command may go on. */
+ * command waits or is refused until all nodes understand what it needs. */
 #include "netd/commands/order/ordered.h"
 
 #include "common/data_format.h"
