@@ -9,8 +9,8 @@
 #include "netd/peers/join.h"
 #include "netd/peers/waiting.h"
 
-#define PAUSE_US   250000U
-#define LOG_ROUNDS 40U /* The wait is logged again after so many rounds. */
+#define PAUSE_US     250000U
+#define LOG_ATTEMPTS 40U /* The wait is logged again after so many attempts. */
 
 #define ADVICE                                                                                     \
     " explanation=\"no node of network.peers answers. If they were removed or have moved, "        \
@@ -24,21 +24,21 @@ struct joiner {
     struct netd_loop *running;
     int clients_fd;
     unsigned clients_count;
-    uv_work_t round;
-    uint64_t rounds; /* those that have ended */
+    uv_work_t attempt;
+    uint64_t attempts; /* those that have ended */
     struct buf reply;
     bool is_answered;
 };
 
-static void begin_round(struct joiner *joiner);
-static void ask(uv_work_t *round);
-static void end_round(uv_work_t *round, int status);
+static void begin_attempt(struct joiner *joiner);
+static void ask(uv_work_t *attempt);
+static void end_attempt(uv_work_t *attempt, int status);
 
 struct joiner *joiner_new(struct config *config, const struct msg_join_req *request)
 {
     struct joiner *joiner = malloc(sizeof *joiner);
     ASSERT(joiner != NULL);
-    *joiner = (struct joiner){.config = *config, .request = *request, .round.data = joiner};
+    *joiner = (struct joiner){.config = *config, .request = *request, .attempt.data = joiner};
     config->node.index = 0;
     config->node.count = config->replication.factor = 1;
     return joiner;
@@ -51,29 +51,29 @@ void joiner_start(struct joiner *joiner, struct netd_loop *running, int fd, unsi
     joiner->running = running;
     joiner->clients_fd = fd;
     joiner->clients_count = count;
-    begin_round(joiner);
+    begin_attempt(joiner);
 }
 
-static void begin_round(struct joiner *joiner)
+static void begin_attempt(struct joiner *joiner)
 {
     joiner->reply.len = 0;
-    ASSERT(uv_queue_work(joiner->running->sockets.loop, &joiner->round, ask, end_round) == 0);
+    ASSERT(uv_queue_work(joiner->running->sockets.loop, &joiner->attempt, ask, end_attempt) == 0);
 }
 
-static void ask(uv_work_t *round)
+static void ask(uv_work_t *attempt)
 {
-    struct joiner *joiner = round->data;
+    struct joiner *joiner = attempt->data;
     char caller[ADDRESS_TEXT_LEN];
-    if (joiner->rounds > 0)
+    if (joiner->attempts > 0)
         usleep(PAUSE_US);
     waiting_get_caller(joiner->waiting, caller);
     joiner->is_answered =
         join_ask(&joiner->config, joiner->keys, joiner->request, caller, &joiner->reply);
 }
 
-static void end_round(uv_work_t *round, int status)
+static void end_attempt(uv_work_t *attempt, int status)
 {
-    struct joiner *joiner = round->data;
+    struct joiner *joiner = attempt->data;
     struct netd *netd = &joiner->running->netd;
     struct span bytes = buf_span(&joiner->reply);
     struct msg msg;
@@ -82,11 +82,11 @@ static void end_round(uv_work_t *round, int status)
     msg_pack_join_reply(child_outbox(joiner->running->child), reply);
     if (!reply->again)
         return;
-    if (joiner->rounds == 0)
+    if (joiner->attempts == 0)
         clients_listen(&netd->clients, joiner->clients_fd, joiner->clients_count);
-    if (joiner->rounds++ % LOG_ROUNDS == 0)
+    if (joiner->attempts++ % LOG_ATTEMPTS == 0)
         log_warn(netd->world.log, "cluster.join_waits", "reason=\"%.*s\"%s",
                  (int)reply->refusal.len, (const char *)reply->refusal.ptr,
                  joiner->is_answered ? "" : ADVICE);
-    begin_round(joiner);
+    begin_attempt(joiner);
 }

@@ -13,6 +13,6 @@ struct joiner;
 /* Turns *config into a single node's, so call it before netd_loop_init. The joiner lives as long as
  * the process, and so must the request's strings. */
 struct joiner *joiner_new(struct config *config, const struct msg_join_req *request);
-/* Begins the rounds. It stands in for clients_listen, which it calls if the first round decides
+/* Begins the attempts. It stands in for clients_listen, which it calls if the first attempt decides
  * nothing: the clients of a node that is admitted at once only wait in the backlog. */
 void joiner_start(struct joiner *joiner, struct netd_loop *running, int fd, unsigned count);

@@ -13,7 +13,7 @@
 
 /* The links between new nodes take about a second, and their elections one more. */
 #define HOLD_MS_MAX 3000U
-/* The pause after a round of heads that has failed. */
+/* The pause after a poll of heads that has failed. */
 #define ASK_AGAIN_MS 250U
 
 static bool has_format(const struct positions *positions);
@@ -123,8 +123,8 @@ static void advance(struct positions *positions, uint64_t now_ms)
         raise_format(positions, now_ms);
 }
 
-/* Begins a round of heads when it may. Older programs can't read its request, close_req, so no
- * round begins before all nodes have been heard. */
+/* Begins a poll of heads when it may. Older programs can't read its request, close_req, so no
+ * poll begins before all nodes have been heard. */
 static void find_out(struct positions *positions, uint64_t now_ms)
 {
     const struct positions_config *config = &positions->config;

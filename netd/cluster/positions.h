@@ -36,8 +36,8 @@ struct positions {
     struct positions_config config;
     enum positions_state state;
     uint64_t format;        /* the format to raise */
-    bool asking;            /* a round of heads is under way */
-    uint64_t ask_at_ms;     /* no round begins before this time */
+    bool asking;            /* a poll of heads is under way */
+    uint64_t ask_at_ms;     /* no poll begins before this time */
     uint64_t hold_until_ms; /* when appends stop waiting in this state; 0 if none has waited */
     bool holds;             /* an append has waited since the last news */
     bool news;

@@ -21,7 +21,7 @@
 struct contested {
     struct hash_entry entry; /* The index returns this first member for the struct. */
     struct uuid key;
-    uint32_t places, limit;
+    uint32_t taken, limit;
     TAILQ_HEAD(, pass) queue;
 };
 
@@ -50,7 +50,7 @@ void admission_leave(struct admission *admission, struct pass *pass, uint64_t no
     pass->state = PASS_OUTSIDE;
     while (pass->taken > 0) {
         struct contested *contested = find(admission, pass, --pass->taken);
-        contested->places--;
+        contested->taken--;
         if (was_admitted && was_quick && !TAILQ_EMPTY(&contested->queue))
             contested->limit++;
         else if (was_admitted && !was_quick && contested->limit > LIMIT_MIN)
@@ -64,11 +64,11 @@ static bool advance(struct admission *admission, struct pass *pass, uint64_t now
 {
     for (; pass->taken < pass->key_count; pass->taken++) {
         struct contested *contested = find(admission, pass, pass->taken);
-        if (contested->places >= contested->limit) {
+        if (contested->taken >= contested->limit) {
             TAILQ_INSERT_TAIL(&contested->queue, pass, in_queue);
             return false;
         }
-        contested->places++;
+        contested->taken++;
     }
     admission->waiting--;
     pass->state = PASS_ADMITTED;
@@ -79,13 +79,13 @@ static bool advance(struct admission *admission, struct pass *pass, uint64_t now
 /* Gives the key's free slots to the passes that wait. Frees the key if none is taken. */
 static void let_in(struct admission *admission, struct contested *contested, uint64_t now_ms)
 {
-    while (contested->places < contested->limit && !TAILQ_EMPTY(&contested->queue)) {
+    while (contested->taken < contested->limit && !TAILQ_EMPTY(&contested->queue)) {
         struct pass *pass = TAILQ_FIRST(&contested->queue);
         TAILQ_REMOVE(&contested->queue, pass, in_queue);
         if (advance(admission, pass, now_ms))
             pass->on_admitted(pass);
     }
-    if (contested->places > 0)
+    if (contested->taken > 0)
         return;
     hash_index_remove(&admission->keys, &contested->entry);
     free(contested);

@@ -1,12 +1,12 @@
-/* job_begin_round starts a round, and each job_call submits one request to the router. The router
- * resends it as needed, and answers it exactly once, at the latest with an error at the round's
+/* job_begin_stage starts a stage, and each job_call submits one request to the router. The router
+ * resends it as needed, and answers it exactly once, at the latest with an error at the stage's
  * deadline. Each reply goes to on_answer, and after the last one on_end runs, which must begin the
- * next round or free the job. job->maybe says that an earlier copy of one of the round's calls had
+ * next stage or free the job. job->maybe says that an earlier copy of one of the stage's calls had
  * no reply, and so may have taken effect.
  *
  * Invariants:
- * 1. A job has one round at a time, so its array of calls moves only while none is pending.
- * 2. The router never replies from within job_call, so a round can't end while calls are added.
+ * 1. A job has one stage at a time, so its array of calls moves only while none is pending.
+ * 2. The router never replies from within job_call, so a stage can't end while calls are added.
  * 3. Freeing a job cancels its pending calls, and no callback follows.
  * 4. coordinator->bytes is the sum of all jobs' bytes. New transactions wait while it is too
  *    high. */
@@ -74,23 +74,23 @@ bool jobs_have_room(const struct coordinator *coordinator)
     return coordinator->bytes < JOBS_BYTES_MAX;
 }
 
-void job_begin_round(struct coordinator_job *job, const struct job_round *round)
+void job_begin_stage(struct coordinator_job *job, const struct job_stage *stage)
 {
-    ASSERT(job->pending == 0 && round->calls_max > 0);
-    struct job_call *calls = realloc(job->calls, round->calls_max * sizeof *calls);
+    ASSERT(job->pending == 0 && stage->calls_max > 0);
+    struct job_call *calls = realloc(job->calls, stage->calls_max * sizeof *calls);
     ASSERT(calls != NULL);
     job->calls = calls;
-    job->round = *round;
+    job->stage = *stage;
     job->call_count = 0;
     job->maybe = false;
 }
 
 void job_call(struct coordinator_job *job, uint32_t bucket, uint32_t index, const struct msg *msg)
 {
-    ASSERT(job->call_count < job->round.calls_max);
+    ASSERT(job->call_count < job->stage.calls_max);
     struct job_call *own = &job->calls[job->call_count++];
     *own = (struct job_call){
-        .call = {.done = on_done, .deadline_ms = job->round.deadline_ms, .msg = *msg},
+        .call = {.done = on_done, .deadline_ms = job->stage.deadline_ms, .msg = *msg},
         .job = job,
         .index = index};
     if (msg->tag == TAG_append_req) {
@@ -113,8 +113,8 @@ static void on_done(struct call *call, const struct msg *reply)
     const struct job_call *own = (const struct job_call *)call;
     struct coordinator_job *job = own->job;
     job->maybe |= call->maybe;
-    if (job->round.on_answer != NULL)
-        job->round.on_answer(job, own->index, reply);
+    if (job->stage.on_answer != NULL)
+        job->stage.on_answer(job, own->index, reply);
     if (--job->pending == 0)
-        job->round.on_end(job);
+        job->stage.on_end(job);
 }

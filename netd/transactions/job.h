@@ -24,17 +24,17 @@ struct coordinator_job {
     struct start *start;                          /* a transaction's; else NULL */
     uint64_t bytes;
     bool forgotten; /* Nobody waits for its result. */
-    struct job_round {
+    struct job_stage {
         /* Gets each reply, with the index that was passed to job_call. May be NULL. */
         void (*on_answer)(struct coordinator_job *job, uint32_t index, const struct msg *reply);
-        /* Is called after the last reply. It must begin the next round, or free the job. */
+        /* Is called after the last reply. It must begin the next stage, or free the job. */
         void (*on_end)(struct coordinator_job *job);
         uint64_t deadline_ms;
         uint32_t calls_max;
-    } round;
+    } stage;
     struct job_call *calls;
     uint32_t call_count, pending;
-    bool maybe; /* An earlier copy of one of this round's calls had no reply. */
+    bool maybe; /* An earlier copy of one of this stage's calls had no reply. */
 };
 
 /* Allocates a zeroed struct of `size` bytes that begins with the job. */
@@ -45,8 +45,8 @@ void job_free(struct coordinator_job *job);
 void job_charge(struct coordinator_job *job, uint64_t bytes);
 bool jobs_have_room(const struct coordinator *coordinator);
 
-/* The previous round must have ended. At least one job_call must follow. */
-void job_begin_round(struct coordinator_job *job, const struct job_round *round);
+/* The previous stage must have ended. At least one job_call must follow. */
+void job_begin_stage(struct coordinator_job *job, const struct job_stage *stage);
 /* The message's views must stay valid until it is answered. */
 void job_call(struct coordinator_job *job, uint32_t bucket, uint32_t index, const struct msg *msg);
 /* Returns the bucket of a partition key, or of an event's id. */

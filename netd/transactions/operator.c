@@ -1,4 +1,4 @@
-/* The operator's two requests about two-phase commits. Each is one round with a call to every
+/* The operator's two requests about two-phase commits. Each is one stage with a call to every
  * bucket's leader, and reports each bucket's result by itself, so one that is down hides nothing of
  * the others.
  *
@@ -57,7 +57,7 @@ static struct coordinator_job *ask_all(struct coordinator *coordinator,
     query->buckets = calloc(count, sizeof *query->buckets);
     query->lists = calloc(count, sizeof *query->lists);
     ASSERT(query->buckets != NULL && query->lists != NULL);
-    job_begin_round(&query->job, &(struct job_round){.on_answer = on_answer,
+    job_begin_stage(&query->job, &(struct job_stage){.on_answer = on_answer,
                                                      .on_end = on_end,
                                                      .deadline_ms = request->deadline_ms,
                                                      .calls_max = count});

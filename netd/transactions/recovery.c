@@ -28,7 +28,7 @@ struct recovery {
 static struct recovery *recovery_new(struct coordinator *coordinator,
                                      const struct uuid *transaction_id, uint32_t bucket);
 static void release(struct coordinator_job *job);
-static void begin_round(struct recovery *recovery, struct job_round round);
+static void begin_stage(struct recovery *recovery, struct job_stage stage);
 static void on_outcome(struct coordinator_job *job, uint32_t index, const struct msg *reply);
 static void settle(struct coordinator_job *job);
 static void on_settled(struct coordinator_job *job, uint32_t index, const struct msg *reply);
@@ -54,7 +54,7 @@ void coordinator_on_overdue(struct coordinator *coordinator, uint32_t bucket,
     struct recovery *recovery = recovery_new(coordinator, &overdue->transaction_id, bucket);
     recovery->is_overdue = true;
     hash_index_add(&coordinator->recoveries, &recovery->entry, hash);
-    begin_round(recovery, (struct job_round){.on_answer = on_outcome, .on_end = settle});
+    begin_stage(recovery, (struct job_stage){.on_answer = on_outcome, .on_end = settle});
     job_call(&recovery->job, job_bucket_of(&recovery->job, &overdue->commit_event), 0,
              &(struct msg){.tag = TAG_outcome_req,
                            .u.outcome_req = {.transaction_id = overdue->transaction_id,
@@ -78,11 +78,11 @@ static void release(struct coordinator_job *job)
         hash_index_remove(&job->coordinator->recoveries, &recovery->entry);
 }
 
-static void begin_round(struct recovery *recovery, struct job_round round)
+static void begin_stage(struct recovery *recovery, struct job_stage stage)
 {
-    round.deadline_ms = router_now_ms(recovery->job.coordinator->config.router) + RECOVERY_MS_MAX;
-    round.calls_max = 1;
-    job_begin_round(&recovery->job, &round);
+    stage.deadline_ms = router_now_ms(recovery->job.coordinator->config.router) + RECOVERY_MS_MAX;
+    stage.calls_max = 1;
+    job_begin_stage(&recovery->job, &stage);
 }
 
 static void on_outcome(struct coordinator_job *job, uint32_t index, const struct msg *reply)
@@ -105,7 +105,7 @@ static void settle(struct coordinator_job *job)
         return;
     }
     const uint64_t proposal = router_next_position(job->coordinator->config.router);
-    begin_round(recovery, (struct job_round){.on_answer = on_settled, .on_end = job_free});
+    begin_stage(recovery, (struct job_stage){.on_answer = on_settled, .on_end = job_free});
     job_call(job, recovery->bucket, 0,
              &(struct msg){.tag = TAG_settle_req,
                            .u.settle_req = {.transaction_id = recovery->transaction_id,

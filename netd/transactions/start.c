@@ -55,7 +55,7 @@ static void on_admitted(struct pass *pass)
         if (!router_is_unsure(job->coordinator->config.router, bucket))
             continue;
         if (job->pending == 0)
-            job_begin_round(job, &(struct job_round){.on_answer = on_probed,
+            job_begin_stage(job, &(struct job_stage){.on_answer = on_probed,
                                                      .on_end = seek_admission,
                                                      .deadline_ms = start->request->deadline_ms,
                                                      .calls_max = plan->prepare_count + 1});

@@ -82,7 +82,7 @@ static void collect(struct coordinator_job *job);
 static void on_collected(struct coordinator_job *job, uint32_t index, const struct msg *reply);
 static void finish(struct coordinator_job *job);
 static void count_outcome(const struct tx *tx);
-static void begin_round(struct tx *tx, struct job_round round);
+static void begin_stage(struct tx *tx, struct job_stage stage);
 static void send_part(struct tx *tx, const struct plan_key *key, bool looks_up);
 static bool keep_part(struct tx *tx, const struct plan_key *key,
                       const struct msg_append_reply *reply);
@@ -164,7 +164,7 @@ static void go_on(struct tx *tx)
         send_prepare(tx);
         return;
     }
-    begin_round(tx, (struct job_round){.on_answer = on_committed, .on_end = after_commit});
+    begin_stage(tx, (struct job_stage){.on_answer = on_committed, .on_end = after_commit});
     send_part(tx, tx->plan.commit_key, false);
 }
 
@@ -173,7 +173,7 @@ static void go_on(struct tx *tx)
 static void send_prepare(struct tx *tx)
 {
     const struct plan_prepare *prepare = &tx->plan.prepares[tx->prepared];
-    begin_round(tx, (struct job_round){.on_answer = on_prepared, .on_end = after_prepare});
+    begin_stage(tx, (struct job_stage){.on_answer = on_prepared, .on_end = after_prepare});
     job_call(&tx->job, prepare->bucket, tx->prepared++,
              &(struct msg){.tag = TAG_append_req,
                            .u.append_req = {.flags = APPEND_PREPARES,
@@ -232,7 +232,7 @@ static void after_prepare(struct coordinator_job *job)
 
 static void look_up(struct tx *tx)
 {
-    begin_round(tx, (struct job_round){.on_answer = on_token, .on_end = conclude});
+    begin_stage(tx, (struct job_stage){.on_answer = on_token, .on_end = conclude});
     send_part(tx, tx->plan.commit_key, true);
 }
 
@@ -272,7 +272,7 @@ static void after_commit(struct coordinator_job *job)
         conclude(job);
         return;
     }
-    begin_round(tx, (struct job_round){.on_answer = on_outcome, .on_end = conclude});
+    begin_stage(tx, (struct job_stage){.on_answer = on_outcome, .on_end = conclude});
     job_call(job, tx->plan.commit_key->bucket, 0,
              &(struct msg){.tag = TAG_outcome_req,
                            .u.outcome_req = {.transaction_id = tx->id,
@@ -391,7 +391,7 @@ static void settle(struct tx *tx)
     }
     tx->request.deadline_ms =
         max_u64(tx->request.deadline_ms, router_now_ms(config->router) + SETTLE_MS_MIN);
-    begin_round(tx, (struct job_round){
+    begin_stage(tx, (struct job_stage){
                         .on_answer = on_settled, .on_end = collect, .calls_max = tx->prepared});
     for (uint32_t i = 0; i < tx->prepared; i++)
         job_call(
@@ -442,8 +442,8 @@ static void collect(struct coordinator_job *job)
         finish(job);
         return;
     }
-    begin_round(
-        tx, (struct job_round){.on_answer = on_collected, .on_end = finish, .calls_max = missing});
+    begin_stage(
+        tx, (struct job_stage){.on_answer = on_collected, .on_end = finish, .calls_max = missing});
     for (uint32_t i = 0; i < tx->plan.key_count; i++) {
         if (is_missing(tx, &tx->plan.keys[i]))
             send_part(tx, &tx->plan.keys[i], true);
@@ -508,11 +508,11 @@ static void count_outcome(const struct tx *tx)
 
 /* --- what the stages share --- */
 
-static void begin_round(struct tx *tx, struct job_round round)
+static void begin_stage(struct tx *tx, struct job_stage stage)
 {
-    round.deadline_ms = tx->request.deadline_ms;
-    round.calls_max = (uint32_t)max_u64(round.calls_max, 1);
-    job_begin_round(&tx->job, &round);
+    stage.deadline_ms = tx->request.deadline_ms;
+    stage.calls_max = (uint32_t)max_u64(stage.calls_max, 1);
+    job_begin_stage(&tx->job, &stage);
 }
 
 /* Sends a key's part as the commit record, or with looks_up only asks for its first reply. */

@@ -1,4 +1,4 @@
-/* Turns lines into EAPPENDs, and sends them in rounds until each is stored or one has failed. */
+/* Turns lines into EAPPENDs, and sends them in pipelines until each is stored or one has failed. */
 #include "supervisor/operator/append_batch.h"
 
 #include <stdio.h>
@@ -13,12 +13,12 @@
 #include "supervisor/operator/interrupt.h"
 
 #define BATCH_BYTES_MAX (16U << 20)
-/* Without chains, an import that takes so many rounds is told why it is slow. */
-#define SLOW_ROUNDS 1000U
+/* Without chains, an import that takes so many pipelines is told why it is slow. */
+#define SLOW_PIPELINES 1000U
 /* After a signal, a node that is silent for so long is no longer waited for. */
 #define SILENCE_MS 3000U
 
-struct round {
+struct pipeline {
     struct batch_line *lines[BATCH_LINES_MAX];
     unsigned count;
 };
@@ -27,9 +27,9 @@ static void heed_signals(struct resp_client *client);
 static struct packed_command pack_command(const struct event_line *event, const struct uuid *key,
                                           struct buf *out);
 static bool is_event_id(struct span text, const struct uuid *key);
-static bool plan_round(struct append_batch *batch, unsigned *first, struct round *round);
-static bool has_partition(const struct round *round, uint32_t partition);
-static bool run_round(struct append_batch *batch, const struct round *round);
+static bool plan_pipeline(struct append_batch *batch, unsigned *first, struct pipeline *pipeline);
+static bool has_partition(const struct pipeline *pipeline, uint32_t partition);
+static bool run_pipeline(struct append_batch *batch, const struct pipeline *pipeline);
 static void add_to_pipeline(struct append_batch *batch, const struct batch_line *line,
                             const struct packed_command *command, unsigned more_arguments);
 static bool is_probe(const struct append_batch *batch, const struct batch_line *line);
@@ -93,12 +93,12 @@ bool append_batch_add(struct append_batch *batch, const struct batch_entry *entr
 
 bool append_batch_send(struct append_batch *batch)
 {
-    struct round round;
+    struct pipeline pipeline;
     unsigned first = 0;
     if (batch->error.len > 0)
         return false;
-    while (plan_round(batch, &first, &round) && run_round(batch, &round)) {
-        if (batch->lacks_chains && batch->rounds == SLOW_ROUNDS)
+    while (plan_pipeline(batch, &first, &pipeline) && run_pipeline(batch, &pipeline)) {
+        if (batch->lacks_chains && batch->pipelines == SLOW_PIPELINES)
             (void)fprintf(stderr, "sierradb: note: a node is of an older version, so only a few "
                                   "lines are sent at a time. Upgrade it for a faster import\n");
     }
@@ -191,31 +191,31 @@ static bool is_event_id(struct span text, const struct uuid *key)
     return uuid_parse(text, &id) && uuid_hash(&id) == uuid_hash(key);
 }
 
-/* --- rounds --- */
+/* --- pipelines --- */
 
 /* Takes the next pending lines, but none after a line that has failed. No line before *first is
  * pending. Returns false if none is left. */
-static bool plan_round(struct append_batch *batch, unsigned *first, struct round *round)
+static bool plan_pipeline(struct append_batch *batch, unsigned *first, struct pipeline *pipeline)
 {
-    round->count = 0;
+    pipeline->count = 0;
     while (*first < batch->count && batch->lines[*first].outcome != LINE_PENDING)
         ++*first;
-    for (unsigned i = *first; i < batch->count && round->count < batch->window; i++) {
+    for (unsigned i = *first; i < batch->count && pipeline->count < batch->window; i++) {
         struct batch_line *line = &batch->lines[i];
         if (line->outcome != LINE_PENDING)
             continue;
         if ((batch->error.len > 0 && line->number >= batch->error_line) ||
-            (batch->lacks_chains && has_partition(round, line->partition)))
+            (batch->lacks_chains && has_partition(pipeline, line->partition)))
             break;
-        round->lines[round->count++] = line;
+        pipeline->lines[pipeline->count++] = line;
     }
-    return round->count > 0;
+    return pipeline->count > 0;
 }
 
-static bool has_partition(const struct round *round, uint32_t partition)
+static bool has_partition(const struct pipeline *pipeline, uint32_t partition)
 {
-    for (unsigned i = 0; i < round->count; i++) {
-        if (round->lines[i]->partition == partition)
+    for (unsigned i = 0; i < pipeline->count; i++) {
+        if (pipeline->lines[i]->partition == partition)
             return true;
     }
     return false;
@@ -223,7 +223,7 @@ static bool has_partition(const struct round *round, uint32_t partition)
 
 /* Returns false if the node is gone, or a signal is pending. The window follows the number of lines
  * that get through, so that many breaks of the chain don't send a whole batch again for each. */
-static bool run_round(struct append_batch *batch, const struct round *round)
+static bool run_pipeline(struct append_batch *batch, const struct pipeline *pipeline)
 {
     struct resp_client *client = &batch->connection.client;
     char chain[24];
@@ -231,12 +231,12 @@ static bool run_round(struct append_batch *batch, const struct round *round)
     struct span reply;
     unsigned answered = 0;
     unsigned pending = 0;
-    if (is_interrupted(batch, round->lines[0]->number))
+    if (is_interrupted(batch, pipeline->lines[0]->number))
         return false;
-    (void)snprintf(chain, sizeof chain, "%lu", ++batch->rounds);
+    (void)snprintf(chain, sizeof chain, "%lu", ++batch->pipelines);
     buf_clear(&batch->pipeline, BATCH_BYTES_MAX);
-    for (unsigned i = 0; i < round->count; i++) {
-        add_to_pipeline(batch, round->lines[i], &round->lines[i]->command,
+    for (unsigned i = 0; i < pipeline->count; i++) {
+        add_to_pipeline(batch, pipeline->lines[i], &pipeline->lines[i]->command,
                         batch->lacks_chains ? 0 : 3);
         if (batch->lacks_chains)
             continue;
@@ -246,19 +246,19 @@ static bool run_round(struct append_batch *batch, const struct round *round)
         resp_command_add(&batch->pipeline, span_str(link));
     }
     const bool is_sent = resp_client_send(client, buf_span(&batch->pipeline));
-    for (; is_sent && answered < round->count && resp_client_read(client, &reply) == ERR_OK;
+    for (; is_sent && answered < pipeline->count && resp_client_read(client, &reply) == ERR_OK;
          answered++)
-        take_reply(batch, round->lines[answered], answered == 0, reply);
-    for (unsigned i = answered; i < round->count; i++)
-        round->lines[i]->may_be_stored = true;
-    if (answered < round->count && !reconnect(batch, round->lines[answered]->number))
+        take_reply(batch, pipeline->lines[answered], answered == 0, reply);
+    for (unsigned i = answered; i < pipeline->count; i++)
+        pipeline->lines[i]->may_be_stored = true;
+    if (answered < pipeline->count && !reconnect(batch, pipeline->lines[answered]->number))
         return false;
-    for (unsigned i = 0; i < round->count; i++) {
-        if (round->lines[i]->outcome == LINE_EXISTS && !find_old_form(batch, round->lines[i]))
+    for (unsigned i = 0; i < pipeline->count; i++) {
+        if (pipeline->lines[i]->outcome == LINE_EXISTS && !find_old_form(batch, pipeline->lines[i]))
             return false;
-        pending += round->lines[i]->outcome == LINE_PENDING;
+        pending += pipeline->lines[i]->outcome == LINE_PENDING;
     }
-    const unsigned through = pending > 0 ? round->count - pending : batch->window;
+    const unsigned through = pending > 0 ? pipeline->count - pending : batch->window;
     batch->window = (unsigned)min_u64((2 * (uint64_t)through) + 1, BATCH_LINES_MAX);
     return true;
 }
@@ -337,9 +337,9 @@ static bool is_interrupted(struct append_batch *batch, uint64_t number)
 
 /* --- replies --- */
 
-/* A line that stays pending is sent again. The first one of a round never does for its chain's
- * sake, so each round gets further. A later line's TIMEOUT may only mean that a new leader doesn't
- * know the chain. */
+/* A line that stays pending is sent again. The first one of a pipeline never does for its chain's
+ * sake, so each pipeline gets further. A later line's TIMEOUT may only mean that a new leader
+ * doesn't know the chain. */
 static void take_reply(struct append_batch *batch, struct batch_line *line, bool is_first,
                        struct span reply)
 {

@@ -1,17 +1,18 @@
 /* Sends the lines of `sierradb append` to a node, so that none is stored after a refused one of its
  * partition, and keeps account of what became of each.
  *
- * A *batch* has up to BATCH_LINES_MAX lines, which are sent in *rounds*: one pipeline, and all its
- * replies. Usually one round takes the whole batch. A round is a chain (netd/commands/chain.h), so
- * the node skips the lines after a failure. If that failure turns out to be none, or the connection
- * is lost, the next round sends the rest again. Each event has an id, so it is stored once.
+ * A *batch* has up to BATCH_LINES_MAX lines, which are sent in pipelines, each of which waits for
+ * all its replies. Usually one pipeline takes the whole batch. A pipeline is a chain
+ * (netd/commands/chain.h), so the node skips the lines after a failure. If that failure turns out
+ * to be none, or the connection is lost, the next pipeline sends the rest again. Each event has an
+ * id, so it is stored once.
  *
- * An older node knows no chains. A round then has at most one line for each partition. Nor does it
- * know EXPECTED_VERSION new, and `empty` also matches a deleted stream. So a line of version 0 is
- * first sent as a *probe*, with an impossible version, whose refusal names the stream's.
+ * An older node knows no chains. A pipeline then has at most one line for each partition. Nor does
+ * it know EXPECTED_VERSION new, and `empty` also matches a deleted stream. So a line of version 0
+ * is first sent as a *probe*, with an impossible version, whose refusal names the stream's.
  *
- * A deferred signal (interrupt.h) fails the first line of the next round. The round in flight gets
- * its replies, unless the node falls silent. */
+ * A deferred signal (interrupt.h) fails the first line of the next pipeline. The pipeline in flight
+ * gets its replies, unless the node falls silent. */
 #pragma once
 
 #include "supervisor/operator/connection.h"
@@ -61,9 +62,9 @@ struct append_batch {
     struct placeholders placeholders;
     struct batch_line lines[BATCH_LINES_MAX];
     unsigned count;
-    unsigned window; /* the most lines of the next round */
+    unsigned window; /* the most lines of the next pipeline */
     struct buf commands, pipeline;
-    uint64_t rounds;
+    uint64_t pipelines;
     bool lacks_chains;
     bool lacks_new;     /* The node doesn't know EXPECTED_VERSION new, nor chains. */
     uint64_t stored;    /* the events of all batches before this one */

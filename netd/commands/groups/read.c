@@ -1,10 +1,10 @@
-/* Handles XREADGROUP. A round reads the command's keys, its `sources`, one after another. For a key
+/* Handles XREADGROUP. A pass reads the command's keys, its `sources`, one after another. For a key
  * of all partitions the buckets are asked one after another too, from a random one on, and the
  * first that has events gives the key's whole answer. So a delivery is one entry in one log with
  * one lease, and nothing is merged. A key with an id instead of `>` reads the consumer's pending
  * events (claims.c).
  *
- * With BLOCK, an empty round puts the read to sleep in each key's wait queue
+ * With BLOCK, an empty pass puts the read to sleep in each key's wait queue
  * (netd/subscriptions/line.h).
  *
  * Each delivery, and each request that may have made one, is noted as a *gift*. If it doesn't reach
@@ -46,7 +46,7 @@ struct group_reading {
     bool trusts_news, slept, delivered;
     uint64_t charged; /* the bytes charged to the memory of blocked reads */
 
-    /* A round goes through the sources from `at` up to `end`. */
+    /* A pass goes through the sources from `at` up to `end`. */
     uint32_t at, end;
     bool heard;         /* some bucket has answered in it, or will tell its news */
     bool failed;        /* some bucket has failed */
@@ -71,7 +71,7 @@ struct returning {
 static group_starter start;
 static bool take_sources(struct group_work *work, struct args *args);
 static enum handled take_fields(struct group_work *work, const struct xread_args *xread);
-static void begin_round(struct group_work *work, uint32_t first, uint32_t end);
+static void begin_pass(struct group_work *work, uint32_t first, uint32_t end);
 static void read_source(struct group_work *work);
 static uint32_t pick_bucket(const struct group_reading *reading, uint32_t count);
 static void ask_next_bucket(struct group_work *work);
@@ -82,7 +82,7 @@ static void on_own(struct group_work *work);
 static void end_source(struct group_work *work);
 static void begin_entries(struct group_work *work, uint64_t count);
 static void refuse(struct group_work *work, const struct msg_group_reply *reply);
-static void end_round(struct group_work *work);
+static void end_pass(struct group_work *work);
 static void answer(struct request *request);
 static void sleep_all(struct group_work *work);
 static void woken(struct waiter *waiter);
@@ -148,7 +148,7 @@ static enum handled start(struct group_work *work, struct args *args)
             lines_join(&services->lines, work->req.key, work->req.group,
                        xread.claims ? reading->idle_ms + 1 : 0, &reading->sources[i].waiter);
     }
-    begin_round(work, 0, count);
+    begin_pass(work, 0, count);
     return HANDLED_LATER;
 }
 
@@ -189,9 +189,9 @@ static enum handled take_fields(struct group_work *work, const struct xread_args
     return append_check_format(work->request, DATA_FORMAT_COMMITS);
 }
 
-/* --- a round --- */
+/* --- a pass --- */
 
-static void begin_round(struct group_work *work, uint32_t first, uint32_t end)
+static void begin_pass(struct group_work *work, uint32_t first, uint32_t end)
 {
     struct group_reading *reading = work->reading;
     reading->at = first;
@@ -209,7 +209,7 @@ static void read_source(struct group_work *work)
            reading->out.len >= bytes_max)
         reading->at++;
     if (reading->at == reading->end) {
-        end_round(work);
+        end_pass(work);
         return;
     }
     struct source *source = &reading->sources[reading->at];
@@ -352,7 +352,7 @@ static void on_events(struct group_work *work, const struct msg_group_reply *rep
     end_source(work);
 }
 
-/* Notes the round's first failure, and goes on: a bucket that can't answer holds back only its own
+/* Notes the pass's first failure, and goes on: a bucket that can't answer holds back only its own
  * events. */
 static void on_failure(struct group_work *work, const struct msg *reply)
 {
@@ -427,7 +427,7 @@ static void refuse(struct group_work *work, const struct msg_group_reply *reply)
 
 /* Replies, or blocks. A blocking read ignores a bucket's temporary failure, one with an error
  * class, if another bucket was heard. A full disk doesn't count as temporary. */
-static void end_round(struct group_work *work)
+static void end_pass(struct group_work *work)
 {
     struct group_reading *reading = work->reading;
     struct request *request = work->request;
@@ -489,7 +489,7 @@ static void woken(struct waiter *waiter)
     reading->trusts_news = true;
     for (uint32_t i = 0; i < reading->source_count; i++)
         waiter_get_up(&reading->sources[i].waiter);
-    begin_round(source->work, at, at + 1);
+    begin_pass(source->work, at, at + 1);
 }
 
 /* --- the end --- */
