@@ -7,7 +7,10 @@
  *
  *   {"entry":812,"streams":[{"stream":"person-7","erased":[3,5]}]}
  *   {"entry":813,"streams":[{"stream":"person-8","first":6,"erased_below":6}]}
- *   {"entry":814,"streams":[{"stream":"order-17","first":100}]}
+ *   {"entry":814,"streams":[{"stream":"order-17","first":100}],"max_len":9,"max_age":0,...}
+ *
+ * Only this module writes that JSON, or takes it apart for the server. A change of the stream's
+ * retention setting follows the list, as in the last line.
  *
  * `entry` encodes the event's idx in the bucket's log (proto/receipts.h). A replica whose
  * erased_idx has reached that idx has none of the erased content on its disk.
@@ -15,7 +18,7 @@
  * A copied store has a *placeholder* for each such event: an ordinary append of ERASED_NAME. */
 #pragma once
 
-#include "common/uuid.h"
+#include "proto/messages.h"
 
 #define DELETIONS_STREAM "$deletions"
 /* The type of an erased event, which has lost its own type, metadata, payload and tags. */
@@ -62,14 +65,31 @@ enum deletion_flags {
 /* The result for one version that was to be erased. OUTCOME_NEEDED: a consumer group needs it. */
 enum deletion_outcome { OUTCOME_NO_EVENT, OUTCOME_ERASED, OUTCOME_NEEDED };
 
-/* Returns the `entry` in the metadata of an event of `$deletions`, or 0 for empty metadata. */
-static inline uint64_t deletion_entry(struct span metadata)
-{
-    uint64_t entry = 0;
-    for (size_t at = strlen("{\"entry\":"); at < metadata.len && metadata.ptr[at] != ','; at++)
-        entry = (10 * entry) + (metadata.ptr[at] & 15U);
-    return entry;
-}
+/* What a deletion has done to one stream. */
+struct deleted_stream {
+    struct uuid partition_key;
+    struct span name;
+    uint64_t first;        /* the first version that isn't trimmed */
+    bool has_risen;        /* This deletion has raised `first`. */
+    uint64_t erased_below; /* The versions below it are erased. */
+    struct span versions;  /* further erased versions, each a little-endian u64 */
+};
+
+/* These three append the metadata: its beginning, each stream, and its end. `setting` is the
+ * stream's new retention setting, or NULL if that hasn't changed. */
+void deletion_metadata_begin(struct buf *out, uint64_t entry);
+void deletion_metadata_add(struct buf *out, const struct deleted_stream *stream);
+void deletion_metadata_end(struct buf *out, const struct rec_stream_retention *setting);
+
+/* Returns the metadata's `entry`, or 0 for empty metadata. */
+uint64_t deletion_entry(struct span metadata);
+/* Whether the deletion has left the stream beginning at `first`, and has erased all versions below
+ * that and no others. */
+bool deletion_erases_start(struct span metadata, const struct uuid *key, struct span stream,
+                           uint64_t first);
+/* Appends a copy of the metadata that has only the category's streams, or all if `category` is
+ * empty. Returns false if that leaves none. */
+bool deletion_select(struct span metadata, struct span category, struct buf *out);
 
 /* The partition key of a partition's `$deletions`: all ones, but for the bits of uuid_hash. */
 static inline struct uuid deletions_key(uint32_t partition)

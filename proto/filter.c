@@ -209,6 +209,21 @@ static void sort_tags(struct filter *filter)
     qsort((void *)filter->sorted_tags, filter->item_tag_count, sizeof(struct span *), compare_tags);
 }
 
+/* The types let buckets skip all data that has none of them. */
+struct filter *filter_new_of_deletions(const char *const *types)
+{
+    struct buf words = {0};
+    struct filter *filter = NULL;
+    rec_pack_filter_word(&words, &(struct rec_filter_word){.text = span_str(DELETIONS_STREAM)});
+    for (; *types != NULL; types++)
+        rec_pack_filter_word(&words,
+                             &(struct rec_filter_word){.is_name = true, .text = span_str(*types)});
+    const enum err err = filter_new(buf_span(&words), &filter);
+    ASSERT(err == ERR_OK);
+    buf_release(&words);
+    return filter;
+}
+
 void filter_free(struct filter *filter)
 {
     free(filter);

@@ -69,6 +69,8 @@ struct filter_event {
  * limits.h allows, an empty item, or a misplaced word, and ERR_CORRUPT if the list can't be
  * unpacked. */
 enum err filter_new(struct span list, struct filter **ret_filter) MUST_CHECK;
+/* Builds a filter for the events of `$deletions` with these types. A NULL ends the list. */
+struct filter *filter_new_of_deletions(const char *const *types);
 /* Accepts NULL. */
 void filter_free(struct filter *filter);
 /* Returns the filter's size in memory, or 0 for NULL. */

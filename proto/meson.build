@@ -1,5 +1,5 @@
-proto_lib = static_library('proto', 'archive.c', 'clues.c', 'cursor.c', 'extensions.c', 'faults.c', 'filter.c',
-  'gaps.c', 'groups.c', 'key.c', 'lineage.c', 'pattern.c', 'messages.c', 'mismatch.c', 'names.c', 'pair.c',
+proto_lib = static_library('proto', 'archive.c', 'clues.c', 'cursor.c', 'deletion.c', 'extensions.c', 'faults.c',
+  'filter.c', 'gaps.c', 'groups.c', 'key.c', 'lineage.c', 'pattern.c', 'messages.c', 'mismatch.c', 'names.c', 'pair.c',
   'recovery_point.c', 'request_ids.c', 'resp_reply.c', 'shelf.c', 'split.c',
   include_directories: root, dependencies: [msgpack, xxhash], link_with: common_lib)
 link_lib = static_library('link', 'link.c', 'child.c', 'shelf_map.c', 'stream.c', 'turns.c',

@@ -13,7 +13,7 @@ struct deletion_merge {
     struct order_reader *events, log;
     struct order_reader *lowest; /* the reader whose step was returned last */
     struct filter *filter;
-    struct buf category;     /* escaped as in a JSON string; empty: all streams */
+    struct buf category;     /* empty: all streams */
     uint64_t log_next;       /* The log has no record to deliver below this position. */
     uint64_t peeked, popped; /* the position last peeked; 1 + the one last popped */
     struct rec_stored_event record;

@@ -24,7 +24,6 @@
 
 #include "bucketd/core/log/deletion.h"
 #include "common/cli/time_text.h"
-#include "common/json_quote.h"
 #include "common/name_hash.h"
 #include "common/partition_map.h"
 #include "common/stream_name.h"
@@ -237,19 +236,16 @@ static enum err write_setting(struct refill_log *log, const struct timed_stream 
                               const struct rec_stream_retention *setting)
 {
     const struct verify_stream ends = *refill_log_stream(log, stream->partition, name_of(stream));
-    struct buf name = {0};
     struct buf data = {0};
     struct buf deletes = {0};
     struct buf extensions = {0};
-    stream_name_print(&name, &stream->key, name_of(stream));
-    buf_printf(&data, "{\"entry\":%" PRIu64 ",\"streams\":[{\"stream\":",
-               receipt_of(refill_log_state(log)->last_idx + 1, log->groups.state.divided_idx,
-                          log->config->bucket_count));
-    json_text_quote_any(buf_span(&name), &data);
-    buf_printf(&data,
-               ",\"first\":%" PRIu64 "}],\"max_len\":%" PRIu64 ",\"max_age\":%" PRIu64
-               ",\"acked\":%s}",
-               ends.first, setting->max_len, setting->max_age_s, setting->acked ? "true" : "false");
+    deletion_metadata_begin(&data,
+                            receipt_of(refill_log_state(log)->last_idx + 1,
+                                       log->groups.state.divided_idx, log->config->bucket_count));
+    deletion_metadata_add(&data, &(struct deleted_stream){.partition_key = stream->key,
+                                                          .name = name_of(stream),
+                                                          .first = ends.first});
+    deletion_metadata_end(&data, setting);
     const size_t metadata_len = data.len;
     buf_printf(&data, "{\"rule\":\"restore\"}");
     if (ends.next_version > 0)
@@ -271,7 +267,6 @@ static enum err write_setting(struct refill_log *log, const struct timed_stream 
                                   .metadata_len = (uint32_t)metadata_len,
                                   .raw_len = (uint32_t)data.len,
                                   .data = buf_span(&data)});
-    buf_release(&name);
     buf_release(&data);
     buf_release(&deletes);
     buf_release(&extensions);

@@ -7,6 +7,7 @@ unit_tests = [
   ['resp_reply', 'proto/resp_reply_test.c', [proto_lib, common_lib]],
   ['shelf', 'proto/shelf_test.c', [proto_lib, common_lib]],
   ['filter', 'proto/filter_test.c', [proto_lib, common_lib]],
+  ['deletion_metadata', 'proto/deletion_test.c', [proto_lib, common_lib]],
   ['lineage', 'proto/lineage_test.c', [proto_lib, common_lib]],
   ['last_erasures', 'bucketd/last_erasures_test.c', [bucket_core_lib, proto_lib, common_lib]],
   ['key', 'proto/key_test.c', [proto_lib, common_lib]],

@@ -18,8 +18,6 @@
 
 #include "common/assert.h"
 #include "common/data_format.h"
-#include "common/json_quote.h"
-#include "common/stream_name.h"
 #include "netd/commands/lookup.h"
 #include "proto/deletion.h"
 #include "proto/filter.h"
@@ -39,7 +37,6 @@ static void ask_event(struct lookup *lookup, uint64_t version, bool is_trimmed,
                       void (*done)(struct call *call, const struct msg *reply));
 static void on_first(struct call *call, const struct msg *reply);
 static void on_last_gone(struct call *call, const struct msg *reply);
-static void set_erasures_filter(struct request *request);
 static void ask_erasures(struct lookup *lookup);
 static void on_erasures(struct call *call, const struct msg *reply);
 static bool has_deletion(const struct lookup *lookup, struct span records);
@@ -181,23 +178,11 @@ static void on_last_gone(struct call *call, const struct msg *reply)
     if (rec_next_stored_event(&list, &last) == ERR_OK &&
         last.version < lookup->answer.u.number_reply.first)
         lookup->scan.to = last.sequence;
-    set_erasures_filter(lookup->request);
+    /* The request keeps the filter until its lookups end. A stream's own read has none. */
+    ASSERT(lookup->request->filter == NULL);
+    lookup->request->filter = filter_new_of_deletions(
+        (const char *[]){DELETION_NAME_DELETED, DELETION_NAME_ERASED, NULL});
     ask_erasures(lookup);
-}
-
-/* The request keeps the filter until its lookups end. A stream's own read has none. */
-static void set_erasures_filter(struct request *request)
-{
-    static const char types[][8] = {DELETION_NAME_DELETED, DELETION_NAME_ERASED};
-    struct buf words = {0};
-    rec_pack_filter_word(&words, &(struct rec_filter_word){.text = span_str(DELETIONS_STREAM)});
-    for (size_t i = 0; i < sizeof types / sizeof *types; i++)
-        rec_pack_filter_word(
-            &words, &(struct rec_filter_word){.is_name = true, .text = span_str(types[i])});
-    ASSERT(request->filter == NULL);
-    const enum err err = filter_new(buf_span(&words), &request->filter);
-    ASSERT(err == ERR_OK);
-    buf_release(&words);
 }
 
 static void ask_erasures(struct lookup *lookup)
@@ -230,24 +215,15 @@ static void on_erasures(struct call *call, const struct msg *reply)
         ask_erasures(lookup);
 }
 
-/* Looks for the stream's element in the records' metadata, as proto/deletion.h shows it. */
 static bool has_deletion(const struct lookup *lookup, struct span records)
 {
-    const uint64_t first = lookup->answer.u.number_reply.first;
-    struct buf name = {0};
-    struct buf wanted = {0};
-    stream_name_print(&name, &lookup->scan.partition_key, lookup->scan.stream);
-    buf_printf(&wanted, "{\"stream\":");
-    json_text_quote_any(buf_span(&name), &wanted);
-    buf_printf(&wanted, ",\"first\":%lu,\"erased_below\":%lu}", first, first);
-    bool is_found = false;
-    struct rec_stored_event record;
-    while (!is_found && rec_next_stored_event(&records, &record) == ERR_OK)
-        is_found = is_deletions(&record.partition_key, record.stream) &&
-                   memmem(record.metadata.ptr, record.metadata.len, wanted.ptr, wanted.len) != NULL;
-    buf_release(&name);
-    buf_release(&wanted);
-    return is_found;
+    for (struct rec_stored_event record; rec_next_stored_event(&records, &record) == ERR_OK;) {
+        if (is_deletions(&record.partition_key, record.stream) &&
+            deletion_erases_start(record.metadata, &lookup->scan.partition_key, lookup->scan.stream,
+                                  lookup->answer.u.number_reply.first))
+            return true;
+    }
+    return false;
 }
 
 static void answer_start(struct lookup *lookup, bool is_trimmed)

@@ -72,6 +72,18 @@ def test_deletions_come_among_the_events(client, name, count):
         assert [told(row) for page in found for row in page["events"]] == wanted
 
 
+def test_a_deletion_that_ends_a_retention_setting_comes_as_it_is_stored(client, name):
+    stream = f"{name}-1"
+    commit(client, event(stream))
+    client.ok("XCFGSET", stream, "MAXLEN", 9)
+    begin = client.ok("EPOSITION")
+    client.ok("DEL", stream)
+    [stored] = [row for page in pages(client, "$all", after=begin) for row in page["events"]]
+    [merged] = [row for page in pages(client, f"$ce-{name}", "DELETIONS", after=begin) for row in page["events"]]
+    assert json.loads(stored["metadata"])["max_len"] == 0
+    assert merged["metadata"] == stored["metadata"]
+
+
 def test_a_deletion_wakes_a_blocked_read(node, client, name):
     commit(client, event(f"{name}-1"), event(f"x{name}"))
     with node.client() as reader:
