@@ -14,12 +14,8 @@
  * again the deletions that aren't carried out yet (deletes_load.c). */
 #include "bucketd/core/write/write.h"
 
-#include <inttypes.h>
-
 #include "bucketd/core/events/ack_floor.h"
 #include "bucketd/core/log/event.h"
-#include "common/json_quote.h"
-#include "common/stream_name.h"
 #include "proto/receipts.h"
 
 /* Step 3 reads pending events of ordered groups. It stops after this many that the deletion doesn't
@@ -48,7 +44,6 @@ static bool take_by_reading(struct taking *taking, const struct chain *chain);
 static const struct pending *pass_over(struct taking *taking, const struct chain *chain,
                                        const struct pending *pending, struct bisection *versions);
 static bool take(struct taking *taking, const struct chain *chain, const struct pending *pending);
-static void describe_one(struct buf *text, const struct deletion *deletion);
 
 const char *deletes_problem(const struct msg_append_req *req, const struct rec_new_event *events)
 {
@@ -339,7 +334,6 @@ static bool take(struct taking *taking, const struct chain *chain, const struct 
 void deletes_describe(struct events *events, struct span deletes, struct wal_event *event)
 {
     struct buf *text = &events->append.description;
-    struct deletion deletion;
     /* The metadata names the event's own entry. A single replica adds entries when it begins its
      * term, so that must happen first. */
     if (raft_is_alone(events->raft))
@@ -349,40 +343,20 @@ void deletes_describe(struct events *events, struct span deletes, struct wal_eve
     const struct ledger *ledger = events->derived->ledger;
     const uint64_t divided_idx = max_u64(ledger->committed.divided_idx, ledger->newest.divided_idx);
     text->len = 0;
-    buf_printf(
-        text, "{\"entry\":%" PRIu64 ",\"streams\":[",
-        receipt_of(wal_last_idx(events->wal) + 1, divided_idx, events->config->bucket_count));
+    deletion_metadata_begin(
+        text, receipt_of(wal_last_idx(events->wal) + 1, divided_idx, events->config->bucket_count));
     event->deletes = deletes;
     if (deletes.len == 0) /* The stream has had no event yet. */
-        describe_one(text, &(struct deletion){.stream = change.stream,
-                                              .partition_key = change.partition_key});
-    while (deletion_next(&deletes, &deletion)) {
-        describe_one(text, &deletion);
-        if (deletes.len > 0)
-            buf_printf(text, ",");
-    }
-    buf_printf(text, "]");
-    if (configures)
-        buf_printf(text, ",\"max_len\":%" PRIu64 ",\"max_age\":%" PRIu64 ",\"acked\":%s",
-                   change.retention.max_len, change.retention.max_age_s,
-                   change.retention.acked ? "true" : "false");
-    buf_printf(text, "}");
+        deletion_metadata_add(text, &(struct deleted_stream){.partition_key = change.partition_key,
+                                                             .name = change.stream});
+    for (struct deletion one; deletion_next(&deletes, &one);)
+        deletion_metadata_add(text,
+                              &(struct deleted_stream){.partition_key = one.partition_key,
+                                                       .name = one.stream,
+                                                       .first = one.first,
+                                                       .has_risen = one.first > one.first_before,
+                                                       .erased_below = one.erased_below,
+                                                       .versions = one.versions});
+    deletion_metadata_end(text, configures ? &change.retention : NULL);
     event->metadata = buf_span(text);
-}
-
-static void describe_one(struct buf *text, const struct deletion *deletion)
-{
-    struct buf name = {0};
-    stream_name_print(&name, &deletion->partition_key, deletion->stream);
-    buf_printf(text, "{\"stream\":");
-    json_text_quote_any(buf_span(&name), text);
-    buf_release(&name);
-    if (deletion->versions.len == 0 || deletion->first > deletion->first_before)
-        buf_printf(text, ",\"first\":%" PRIu64, deletion->first);
-    if (deletion->erased_below > 0)
-        buf_printf(text, ",\"erased_below\":%" PRIu64, deletion->erased_below);
-    for (size_t i = 0; i < deletion_version_count(deletion->versions); i++)
-        buf_printf(text, "%s%" PRIu64, i == 0 ? ",\"erased\":[" : ",",
-                   deletion_version(deletion->versions, i));
-    buf_printf(text, deletion->versions.len > 0 ? "]}" : "}");
 }
