@@ -25,7 +25,7 @@ bucket_core_sources = [
   'core/transactions/waiters.c',
   'core/groups/changes.c', 'core/groups/decision.c', 'core/groups/describe.c', 'core/groups/file.c',
   'core/groups/give.c', 'core/groups/known.c', 'core/groups/ledger.c', 'core/groups/rules.c', 'core/groups/state.c',
-  'core/groups/labels.c', 'core/groups/save.c',
+  'core/groups/labels.c', 'core/groups/records.c', 'core/groups/save.c',
   'core/groups/chains.c', 'core/groups/free.c', 'core/groups/tags.c', 'core/groups/wakeups.c',
   'core/groups/reasons.c', 'core/groups/tickets.c', 'core/write/guards.c',
   'core/holds/snapshot.c', 'core/holds/file.c', 'core/holds/holds.c',

@@ -389,8 +389,8 @@ bool bucket_idle(const struct bucket *bucket)
     bool written = !wal_pending(bucket->wal) || wal_stuck(bucket->wal);
     bool requests_wait = pager_busy(&bucket->pager) || bucket->events.queries_len > 0 ||
                          bucket->appends.waiting.count > 0;
-    return written && !requests_wait && !env_has_jobs(bucket->env) &&
-           !raft_busy(bucket->raft) && !bucket->has_put_off_upkeep;
+    return written && !requests_wait && !env_has_jobs(bucket->env) && !raft_busy(bucket->raft) &&
+           !bucket->has_put_off_upkeep;
 }
 
 void bucket_get_replica_state(const struct bucket *bucket, struct replica_state *ret_state)
@@ -407,7 +407,7 @@ void bucket_get_replica_state(const struct bucket *bucket, struct replica_state 
     ret_state->holed = bucket->segments.holed || bucket->segments.lacks_data || damaged;
     ret_state->erased_idx = deleting_erased_idx(bucket);
     ret_state->erasing_ms = bucket->deletions.since_ms;
-    ret_state->divided_idx = bucket->ledger.committed.divided_idx;
+    ret_state->divided_idx = bucket->ledger.committed.records.divided_idx;
     ret_state->heritage_idx = bucket->deletions.done.heritage_idx;
     ret_state->age_delay_s = aging_delay_ms(&bucket->writer) / 1000;
 }

@@ -143,7 +143,7 @@ uint64_t deleting_erased_idx(const struct bucket *bucket)
  * whether its siblings got erasures, and so erases once in any case, when its copy is complete. */
 static uint64_t heritage_of(const struct bucket *bucket)
 {
-    const struct groups *marks = &bucket->ledger.committed;
+    const struct bucket_records *marks = &bucket->ledger.committed.records;
     return bucket->config.staged_plan != 0 ? 0 : marks->copied + marks->divided_idx;
 }
 

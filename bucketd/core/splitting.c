@@ -34,7 +34,7 @@ void splitting_on_link_up(struct bucket *bucket, uint32_t link)
     split->netd_link = link;
     split->has_told = false;
     split->divider.due_ns = 0;
-    bucket->ledger.committed.plan_is_new = true;
+    bucket->ledger.committed.records.plan_is_new = true;
 }
 
 void splitting_on_message(struct bucket *bucket, uint32_t link, const struct msg *msg)

@@ -239,9 +239,9 @@ static enum err write_setting(struct refill_log *log, const struct timed_stream 
     struct buf data = {0};
     struct buf deletes = {0};
     struct buf extensions = {0};
-    deletion_metadata_begin(&data,
-                            receipt_of(refill_log_state(log)->last_idx + 1,
-                                       log->groups.state.divided_idx, log->config->bucket_count));
+    deletion_metadata_begin(&data, receipt_of(refill_log_state(log)->last_idx + 1,
+                                              log->groups.state.records.divided_idx,
+                                              log->config->bucket_count));
     deletion_metadata_add(&data, &(struct deleted_stream){.partition_key = stream->key,
                                                           .name = name_of(stream),
                                                           .first = ends.first});

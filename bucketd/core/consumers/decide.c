@@ -204,7 +204,7 @@ static enum err create(struct group_task *task, const struct groups *groups)
 static enum err tell_lineage(const struct events *events, struct decision *decision)
 {
     const struct msg_group_req *req = decision->req;
-    buf_append_span(&decision->found, buf_span(&decision->groups->lineage));
+    buf_append_span(&decision->found, buf_span(&decision->groups->records.lineage));
     if (decision->found.len > 0)
         return ERR_OK;
     /* `birth` is the log's bootstrap id, which the first history's id fingerprints. A sole replica

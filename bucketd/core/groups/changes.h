@@ -32,7 +32,7 @@ enum change_kind {
     CHANGE_DONE, /* The event is acknowledged. */
     /* The following concerns the whole group. */
     CHANGE_CONFIG, /* config */
-    /* The following concern the bucket, not a group. */
+    /* The following are the bucket's own records (records.h). */
     CHANGE_LINEAGE, /* histories */
     CHANGE_DIVIDED, /* divided_idx */
     CHANGE_PLAN,    /* plan */
@@ -82,12 +82,9 @@ struct change {
     struct span key;
     union {
         struct span name;
-        struct span config;    /* one group_config */
-        struct span histories; /* entries to append to the lineage (proto/lineage.h) */
-        uint64_t divided_idx;  /* a division has renumbered this erasure (proto/receipts.h) */
-        struct span plan;      /* one split_plan, which replaces the last one (proto/split.h) */
-        uint64_t copied;       /* how far a divider has come (split/divider.c) */
-        struct span ages;      /* a list of recorded_age, which replaces the last one */
+        struct span config; /* one group_config */
+        struct span histories, plan, ages;
+        uint64_t divided_idx, copied;
     };
 };
 

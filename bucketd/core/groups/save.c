@@ -1,9 +1,5 @@
-/* Serializes a bucket's consumer groups as the log's changes that rebuild them from nothing, for a
- * snapshot or for a new leader's working copy. groups_apply loads them. The bucket-wide values that
- * are logged in the same way come last: the history of restores (`lineage`), the state of a split
- * into more buckets, and the events' ages for retention. A *part* is a group's cursor and pending
- * events in one partition. A delayed event takes two changes: the first has the delay's length, and
- * the second its end.
+/* Serializes a bucket's consumer groups, and then its own records, as the changes that rebuild them
+ * from nothing. A snapshot and a new leader's view are made so.
  *
  * The order lets every change fit the state before it: a group, its config, its consumers, and then
  * each part's pending events. A part's cursor comes last, because CHANGE_ADD moves the cursor.
@@ -18,18 +14,7 @@ void groups_save(const struct groups *groups, struct changes *out)
 {
     for (size_t i = 0; i < groups_count(groups); i++)
         save_group(groups_at(groups, i), out);
-    if (groups->lineage.len > 0)
-        changes_add(
-            out, &(struct change){.kind = CHANGE_LINEAGE, .histories = buf_span(&groups->lineage)});
-    if (groups->divided_idx != 0)
-        changes_add(out,
-                    &(struct change){.kind = CHANGE_DIVIDED, .divided_idx = groups->divided_idx});
-    if (groups->plan.len > 0)
-        changes_add(out, &(struct change){.kind = CHANGE_PLAN, .plan = buf_span(&groups->plan)});
-    if (groups->copied != 0)
-        changes_add(out, &(struct change){.kind = CHANGE_COPIED, .copied = groups->copied});
-    if (groups->ages.len > 0)
-        changes_add(out, &(struct change){.kind = CHANGE_AGES, .ages = buf_span(&groups->ages)});
+    bucket_records_save(&groups->records, out);
 }
 
 static void save_group(const struct group *group, struct changes *out)

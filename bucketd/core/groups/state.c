@@ -27,7 +27,6 @@
 #include "common/limits.h"
 #include "common/partition_map.h"
 #include "proto/filter.h"
-#include "proto/lineage.h"
 
 static bool patterns_admit(struct span filter, struct span stream);
 static bool apply(struct groups *groups, const struct change *change, uint64_t now_ns);
@@ -64,11 +63,8 @@ void groups_clear(struct groups *groups)
         destroy(groups, groups_at(groups, groups_count(groups) - 1));
     buf_release(&groups->sorted);
     buf_release(&groups->by_number);
-    buf_release(&groups->lineage);
-    buf_release(&groups->ages);
     buf_release(&groups->reasons);
-    buf_release(&groups->plan);
-    groups->divided_idx = groups->copied = 0;
+    bucket_records_clear(&groups->records);
 }
 
 bool groups_apply(struct groups *groups, struct span changes, uint64_t now_ns)
@@ -238,32 +234,11 @@ void groups_drop_asker(struct groups *groups, struct group *group, struct consum
 
 /* --- changes --- */
 
-/* Returns false if the change doesn't fit the state. The first five kinds store values of the whole
- * bucket, which other modules interpret. */
+/* Returns false if the change doesn't fit the state. */
 static bool apply(struct groups *groups, const struct change *change, uint64_t now_ns)
 {
-    if (change->kind == CHANGE_LINEAGE)
-        return lineage_extend(&groups->lineage, change->histories);
-    if (change->kind == CHANGE_DIVIDED) {
-        groups->divided_idx = change->divided_idx;
-        return true;
-    }
-    if (change->kind == CHANGE_PLAN) {
-        groups->plan.len = 0;
-        buf_append_span(&groups->plan, change->plan);
-        groups->plan_is_new = true;
-        return true;
-    }
-    if (change->kind == CHANGE_COPIED) {
-        groups->copied = change->copied;
-        return true;
-    }
-    if (change->kind == CHANGE_AGES) {
-        groups->ages.len = 0;
-        buf_append_span(&groups->ages, change->ages);
-        groups->ages_are_new = true;
-        return true;
-    }
+    if (!change_has_group(change->kind))
+        return bucket_records_apply(&groups->records, change);
     struct group *group = slot_get(&groups->by_number, change->group);
     if (group == NULL || change->kind == CHANGE_CREATE)
         return group == NULL && change->kind == CHANGE_CREATE && create(groups, change);

@@ -11,7 +11,7 @@
 
 #include <sys/queue.h>
 
-#include "bucketd/core/groups/changes.h"
+#include "bucketd/core/groups/records.h"
 #include "common/hash_index.h"
 #include "common/timers.h"
 #include "proto/key.h"
@@ -105,13 +105,7 @@ struct groups {
     struct buf sorted;                  /* struct group *, by label */
     struct buf by_number;               /* struct group *, by number; NULL marks a free number */
     uint64_t parts, consumers, pending; /* totals over all groups */
-    struct buf lineage;                 /* proto/lineage.h */
-    uint64_t divided_idx;               /* proto/receipts.h */
-    struct buf plan;                    /* the last CHANGE_PLAN */
-    bool plan_is_new;                   /* split/steps.c hasn't told netd of it yet */
-    uint64_t copied;                    /* the last CHANGE_COPIED */
-    struct buf ages;                    /* the last CHANGE_AGES */
-    bool ages_are_new;                  /* write/aging.c hasn't merged them yet */
+    struct bucket_records records;      /* They arrive among the groups' changes. */
 
     /* Only the leader keeps the following (chains.h). */
     bool is_indexed;

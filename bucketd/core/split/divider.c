@@ -126,7 +126,7 @@ static void begin_term(struct split *split)
     *divider = (struct divider){.term = wal_term(events->wal),
                                 .share = share,
                                 .req_id = divider->req_id,
-                                .copied_idx = groups->copied};
+                                .copied_idx = groups->records.copied};
     share->config = events->config;
     share->log = (struct share_log){events, last_of, add_short, add_transaction};
     share->marks_erasures = true;
@@ -135,7 +135,7 @@ static void begin_term(struct split *split)
     for (const struct hold *hold = NULL;
          (hold = holds_next(events->holds, HOLDS_NEWEST, hold)) != NULL;)
         buf_append(&share->open, &hold->prepare.transaction_id, sizeof(struct uuid));
-    if (groups->copied == RUN_IS_OPEN || split->ledger->lost || events->holds->lost)
+    if (groups->records.copied == RUN_IS_OPEN || split->ledger->lost || events->holds->lost)
         split->failure = "its log is corrupt";
 }
 

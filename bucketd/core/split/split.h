@@ -79,7 +79,7 @@ struct split {
 static inline bool split_has_work(const struct split *split)
 {
     return split->heard.step != 0 || split->staged_plan != 0 ||
-           split->ledger->committed.plan.len > 0;
+           split->ledger->committed.records.plan.len > 0;
 }
 
 /* --- steps.c --- */

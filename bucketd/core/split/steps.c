@@ -11,9 +11,8 @@
  * committed. The leaders of the other buckets then copy the step from netd into their logs.
  *
  * A *generation* identifies a store with one set of buckets. A plan belongs to the parents'
- * generation, and the children's generation is its identity. The plan is stored like a change of a
- * consumer group, so the groups' ledger has it. A request is answered when its entry is committed.
- */
+ * generation, and the children's generation is its identity. The plan is one of the bucket's own
+ * records (groups/records.h). A request is answered when its entry is committed. */
 #include "bucketd/core/split/split.h"
 
 #include <inttypes.h>
@@ -23,8 +22,8 @@
 #include "proto/lineage.h"
 
 static enum err decide(struct split *split, const struct msg_split_req *req, const char **ret_why);
-static enum err begin_plan(struct split *split, const struct groups *groups,
-                           struct msg_split_plan plan, uint32_t random);
+static enum err begin_plan(struct split *split, struct span lineage, struct msg_split_plan plan,
+                           uint32_t random);
 static enum err write_plan(struct split *split, const struct msg_split_plan *plan,
                            struct span histories);
 static enum err write_step(struct split *split, uint32_t step);
@@ -73,8 +72,8 @@ static enum err decide(struct split *split, const struct msg_split_req *req, con
         *ret_why = "a part of its log is corrupt; see sierradb verify";
         return ERR_READ;
     }
-    const bool has_plan =
-        split_plan_read(buf_span(&groups->plan), &last) && last.generation == wanted.generation;
+    const bool has_plan = split_plan_read(buf_span(&groups->records.plan), &last) &&
+                          last.generation == wanted.generation;
     const bool is_same = has_plan && last.next_generation == wanted.next_generation;
     const bool is_open = has_plan && last.phase == SPLIT_OPEN;
     if (req->change == SPLIT_PLAN && !is_same && is_open) {
@@ -89,7 +88,7 @@ static enum err decide(struct split *split, const struct msg_split_req *req, con
     }
     if (req->change == SPLIT_PLAN && !is_same) {
         wanted.number = max_u64(wanted.number, has_plan ? last.number + 1 : 1);
-        return begin_plan(split, groups, wanted, (uint32_t)req->random);
+        return begin_plan(split, buf_span(&groups->records.lineage), wanted, (uint32_t)req->random);
     }
     if (req->change == SPLIT_PLAN || !is_same || !is_open)
         return ERR_OK;
@@ -114,11 +113,10 @@ static enum err decide(struct split *split, const struct msg_split_req *req, con
  * position. A history is one line of the store's life between restores. A store that has never
  * recorded one first gets its initial history, whose id comes from the cluster's id or from its
  * log's bootstrap id (`birth`). A split is no restore, so `restored` is carried over. */
-static enum err begin_plan(struct split *split, const struct groups *groups,
-                           struct msg_split_plan plan, uint32_t random)
+static enum err begin_plan(struct split *split, struct span lineage, struct msg_split_plan plan,
+                           uint32_t random)
 {
     const struct events *events = split->events;
-    const struct span lineage = buf_span(&groups->lineage);
     const uint64_t birth = raft_is_alone(events->raft) ? 0 : raft_birth(events->raft);
     const uint64_t first_id = lineage_first_id(&events->config->cluster_id, birth, random);
     struct buf histories = {0};
@@ -190,7 +188,7 @@ static enum err write_step(struct split *split, uint32_t step)
 void steps_tell(struct split *split)
 {
     const struct events *events = split->events;
-    struct groups *committed = &split->ledger->committed;
+    struct bucket_records *committed = &split->ledger->committed.records;
     const uint32_t step = wal_commit_stamps(events->wal).step;
     if (step == split->told_step && !committed->plan_is_new)
         return;

@@ -84,7 +84,7 @@ uint64_t aging_turn(struct writer *writer, uint64_t now_ns)
     struct aging *aging = &writer->aging;
     const uint64_t now_ms = clock_ms_at(now_ns);
     const bool has_committed = see_commits(writer, now_ms);
-    if (writer->consumers->ledger->committed.ages_are_new)
+    if (writer->consumers->ledger->committed.records.ages_are_new)
         merge_record(writer, now_ms);
     if (aging->started_ms == 0)
         aging->started_ms = now_ms;
@@ -181,7 +181,7 @@ static bool see_commits(struct writer *writer, uint64_t now_ms)
  * leader has set by younger ages are too late. */
 static void merge_record(struct writer *writer, uint64_t now_ms)
 {
-    struct groups *committed = &writer->consumers->ledger->committed;
+    struct bucket_records *committed = &writer->consumers->ledger->committed.records;
     struct span record = buf_span(&committed->ages);
     bool is_news = false;
     for (struct recorded_age age; recorded_age_next(&record, &age);) {

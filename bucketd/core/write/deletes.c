@@ -341,7 +341,8 @@ void deletes_describe(struct events *events, struct span deletes, struct wal_eve
     struct retention_change change = {0};
     const bool configures = extensions_retention(event->extensions, &change);
     const struct ledger *ledger = events->derived->ledger;
-    const uint64_t divided_idx = max_u64(ledger->committed.divided_idx, ledger->newest.divided_idx);
+    const uint64_t divided_idx =
+        max_u64(ledger->committed.records.divided_idx, ledger->newest.records.divided_idx);
     text->len = 0;
     deletion_metadata_begin(
         text, receipt_of(wal_last_idx(events->wal) + 1, divided_idx, events->config->bucket_count));

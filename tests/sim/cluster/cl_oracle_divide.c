@@ -216,7 +216,7 @@ static const char *compare_entries(const struct whole_log *parent, const struct 
     for (size_t i = 0; i < BUF_COUNT(struct live_entry, &parent->entries); i++) {
         const struct live_entry *old = &olds[i];
         if (old->head.kind == ENTRY_TX && erases(entry_of(parent, old).bytes) &&
-            child->groups.divided_idx < at)
+            child->groups.records.divided_idx < at)
             return "an erasure of its parent has left no mark";
         if (!must_have(child, old))
             continue;

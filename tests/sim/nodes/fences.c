@@ -61,7 +61,7 @@ static struct known_log describe(const struct bucket *bucket)
                             .high = stamps.high};
     for (uint32_t p = config->bucket; p < config->partition_count; p += config->bucket_count)
         log.events[p] = commit_partition(&bucket->events.partitions, p)->watermark;
-    struct span lineage = buf_span(&bucket->ledger.committed.lineage);
+    struct span lineage = buf_span(&bucket->ledger.committed.records.lineage);
     for (struct rec_history history; rec_next_history(&lineage, &history) == ERR_OK;)
         log.history = history.id;
     return log;
@@ -135,7 +135,7 @@ static void check_switch(const struct fences *fences, const struct node *replica
 {
     const uint32_t parents = replica->config.bucket_count;
     struct msg_split_plan plan;
-    if (!split_plan_read(buf_span(&replica->bucket->ledger.committed.plan), &plan) ||
+    if (!split_plan_read(buf_span(&replica->bucket->ledger.committed.records.plan), &plan) ||
         plan.phase != SPLIT_OPEN) {
         trace_fail(replica->trace, "the switch is committed without an open plan");
         return;
