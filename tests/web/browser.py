@@ -3,12 +3,14 @@
 A screen is addressed by the URL's fragment. axe is a checker of accessibility. LOOKS runs a test in a wide light
 window, and in a dark one of a phone's width."""
 
+import os
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 CLIPBOARD_ACCESS = ["clipboard-read", "clipboard-write"]
+PICTURES = os.environ.get("SIERRADB_PICTURES")
 LOOKS = pytest.mark.parametrize("scheme, width", [("light", 1280), ("dark", 390)])
 
 
@@ -43,6 +45,12 @@ def findings(page, rules):
     axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="axe-playwright-python isn't in .venv")
     found = axe.Axe().run(page, options={"runOnly": rules} if rules else {}).response["violations"]
     return [(violation["id"], [node["html"][:120] for node in violation["nodes"]]) for violation in found]
+
+
+def picture(page: Any, name: str) -> None:
+    """Saves a screenshot for the documents, if SIERRADB_PICTURES names their folder."""
+    if PICTURES:
+        page.screenshot(path=Path(PICTURES, f"console-{name}.png"))
 
 
 def check_screen(page: Any, picture: Path) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from browser import findings, go
+from browser import PICTURES, findings, go, picture
 from conftest import next_port
 from support.node import Node
 from support.splits import Gate, splitting
@@ -92,6 +92,13 @@ def test_zones(start: Callable[..., Any], open_page: Callable[..., Any]) -> None
         shown = [re.findall(r"Node \d|eu-1.|preferred", row) for row in rows]
         preferred = ["eu-1a", "preferred"]
         assert shown == [["Node 0", *preferred], ["Node 3", *preferred], ["Node 1", "eu-1b"], ["Node 2", "eu-1c"]]
+        if PICTURES:
+            nodes[0].cli("cluster", "status", "--wait", "-d", nodes[0].dir)
+            page.reload()
+            page.get_by_text("eu-1c", exact=True).wait_for()
+            for scheme in "light", "dark":
+                page.emulate_media(color_scheme=scheme, reduced_motion="reduce")
+                picture(page, f"cluster-{scheme}")
     finally:
         for node in nodes:
             node.kill()

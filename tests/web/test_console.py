@@ -9,13 +9,12 @@ import threading
 import time
 
 import pytest
-from browser import findings, go
+from browser import PICTURES, findings, go, picture
 from sample_events import append
 from support.node import build_dir, freeze, port_free, wait_for
 from support.timing import DEADLINE_S
 from support.wrapper import wrapped_build
 
-PICTURES = os.environ.get("SIERRADB_PICTURES")
 SCREENS = ("overview", "cluster", "streams", "events", "live", "groups", "metrics")
 STEPS = (("OrderPlaced", {"item": "green tea", "qty": 2, "to": "Lisbon", "status": "placed"}),
          ("OrderPriced", {"amount": 12.5, "currency": "EUR"}), ("OrderPaid", {"by": "card", "status": "paid"}),
@@ -58,11 +57,6 @@ def busy(start):
     yield node
     stop.set()
     customers.join()
-
-
-def picture(page, name):
-    if PICTURES:
-        page.screenshot(path=os.path.join(PICTURES, f"console-{name}.png"))
 
 
 # --- every screen ---
