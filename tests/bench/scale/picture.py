@@ -1,6 +1,6 @@
 """Draws the SVG chart of throughput against the number of nodes for docs/reference/performance.md, from the results of
 tests/bench/scale/run. A shape such as 6x8 is 6 nodes with 8 buckets, and its efficiency is its rate per node divided by
-that of the default shape."""
+that of the default shape. A dashed line shows linear growth from the first point of the line of its colour."""
 
 from tests.bench import plot
 
@@ -10,11 +10,11 @@ WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM = plot.WIDTH, 400, 70, 560, 60, 340
 NODES_MAX, TIMES_MAX = 24, 12
 TITLE = "Appends per second, as a multiple of what 3 nodes with 4 buckets take"
 DEFAULT = "3x4"
-# Each line has a label, a colour, and its shapes.
+# Each line has a label, a colour, its shapes, and whether it gets a dashed line.
 LINES = (("8 to 32 buckets, clients at the leader", "#1a9e5a",
-          ("6x8+zone+direct", "12x16+zone+direct", "24x32+zone+direct")),
-         ("4 to 32 buckets, clients anywhere", "#218bff", (DEFAULT, "6x8+zone", "12x16+zone", "24x32+zone")),
-         ("always 64 buckets, clients anywhere", "#bf8700", ("3x64", "6x64", "12x64", "24x64")))
+          ("6x8+zone+direct", "12x16+zone+direct", "24x32+zone+direct"), True),
+         ("4 to 32 buckets, clients anywhere", "#218bff", (DEFAULT, "6x8+zone", "12x16+zone", "24x32+zone"), True),
+         ("always 64 buckets, clients anywhere", "#bf8700", ("3x64", "6x64", "12x64", "24x64"), False))
 
 
 def nodes_of(shape: str) -> int:
@@ -39,16 +39,18 @@ def line(points: list[tuple[int, int]], style: str) -> str:
 
 def write(results: Results, path: str) -> None:
     parts = [plot.HEAD.format(width=WIDTH, height=HEIGHT, left=plot.LEFT, title=TITLE)]
-    linear = point(NODES_MAX, NODES_MAX / 3)
     for times in range(0, TIMES_MAX + 1, 2):
         parts += [line([point(0, times), point(NODES_MAX, times)], 'stroke="#8c959f" stroke-opacity=".3"'),
                   text(LEFT - 10, point(0, times)[1] + 4, f"{times} ×", "end")]
     parts += [text(point(nodes, 0)[0], BOTTOM + 20, nodes, "middle") for nodes in (3, 6, 12, 24)]
-    parts += [text((LEFT + RIGHT) // 2, BOTTOM + 42, "nodes", "middle"), text(RIGHT + 12, linear[1] + 4, "linear"),
-              line([point(3, 1), linear], 'stroke="#8c959f" stroke-dasharray="5 5"')]
+    parts += [text((LEFT + RIGHT) // 2, BOTTOM + 42, "nodes", "middle"),
+              text(RIGHT + 12, BOTTOM + 4, "dashed: linear growth from the first point")]
     label_y = TOP
-    for label, colour, shapes in LINES:
+    for label, colour, shapes, has_linear in LINES:
         points = [point(nodes_of(shape), times_of(results, shape)) for shape in shapes]
+        if has_linear:
+            linear = point(NODES_MAX, times_of(results, shapes[0]) * NODES_MAX / nodes_of(shapes[0]))
+            parts.append(line([points[0], linear], f'stroke="{colour}" stroke-dasharray="5 5"'))
         parts.append(line(points, f'stroke="{colour}" stroke-width="2.5"'))
         parts += [f'  <circle cx="{x}" cy="{y}" r="4" fill="{colour}"/>\n' for x, y in points]
         label_y = max(points[-1][1], label_y + 18)
