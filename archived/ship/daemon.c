@@ -238,9 +238,8 @@ static bool choose_key(struct daemon *daemon)
     return choice.err == ERR_OK;
 }
 
-/* Stores the marker that names the generation (the store's folder in the archive) which a split, an
- * increase of the bucket count, continues. It precedes all objects of the new generation, so no
- * reader takes them for a separate store. */
+/* Stores the marker that names the generation which a split continues. It precedes all objects of
+ * the new generation, so no reader takes them for a separate store. */
 static bool name_predecessor(struct daemon *daemon)
 {
     struct storage *storage = storage_open(daemon->access);

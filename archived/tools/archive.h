@@ -46,8 +46,7 @@ void archive_forget(struct archive *archive);
 /* Opens a storage that retries requests, for another thread. The caller closes it. */
 struct storage *archive_open_storage(const struct archive *archive);
 
-/* Returns the latest cut, a position where a restore can end, that the bucket's objects reach
- * without a gap, or 0. */
+/* Returns the latest cut that the bucket's objects reach without a gap, or 0. */
 uint64_t archive_bucket_cut(const struct archive *archive, uint32_t bucket);
 /* Returns the lowest archive_bucket_cut of all buckets. */
 uint64_t archive_cut(const struct archive *archive);

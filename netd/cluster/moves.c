@@ -222,8 +222,7 @@ static bool feeds(const struct cluster *cluster, uint32_t bucket)
     return cluster->locals[bucket].known && cluster->locals[bucket].last.feeds;
 }
 
-/* Chooses the one bucket that feeds its learners. Its new replica then votes sooner, and the limit
- * on speed holds for the node. */
+/* Chooses the one bucket that feeds its learners, whose new replica then votes sooner. */
 static void choose_fed(struct cluster *cluster)
 {
     struct moves *moves = &cluster->moves;

@@ -102,7 +102,6 @@ bool positions_are_off(const struct positions *positions)
             (positions->state == POSITIONS_UNDECIDED && positions->config.had_log));
 }
 
-/* Whether this node's directory has the format. Other nodes may not have it yet. */
 static bool has_format(const struct positions *positions)
 {
     return positions->config.formats->own >= DATA_FORMAT_ORDER;

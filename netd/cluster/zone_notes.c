@@ -120,7 +120,6 @@ static uint32_t count_zones(const struct roster *roster)
     return count;
 }
 
-/* Marks the zones that have at least half of the bucket's voters. Returns whether there is one. */
 static bool find_vital(const struct cluster_view *view, const struct view_bucket *bucket,
                        bool *vital)
 {

@@ -25,7 +25,6 @@
 #include "netd/commands/args/deletion.h"
 #include "netd/commands/lookup.h"
 
-/* The deletion that a command asks for in each of its streams. */
 struct deletion {
     struct args keys;
     const char *event_name;

@@ -208,9 +208,8 @@ static void write_reply(struct request *request, struct page *pages)
     buf_release(&cursor);
 }
 
-/* Merges the pages by time, and returns the number of rows. The merge ends where a bucket hasn't
- * searched that far back, because its next event might be the newer one. That bucket has advanced,
- * so every call makes progress. */
+/* Returns the number of rows. A bucket that hasn't searched as far back ends the merge, because its
+ * next event might be the newer one. That bucket has advanced, so every call makes progress. */
 static uint64_t merge_events(struct request *request, struct page *pages, struct buf *out)
 {
     const uint32_t bucket_count = request->services->config->bucket.count;

@@ -18,7 +18,6 @@
 #include "common/partition_map.h"
 #include "netd/routing/internal.h"
 
-/* An append with conditions, from its submission until its owner has the reply. */
 struct far_append {
     struct far_reader reader; /* on_read casts this first member to the struct. */
     LIST_ENTRY(far_append) in_router;

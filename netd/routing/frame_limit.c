@@ -18,7 +18,6 @@
 #define WINDOWS   20U
 /* Fewer appends in a window prove nothing. */
 #define APPENDS_MIN 50U
-/* The high limit wins a trial if its latency is at most this percentage of the low one's. */
 #define WIN_PERCENT 90U
 #define WINS_MAX    3U
 

@@ -181,7 +181,6 @@ static void admit(struct route *route, struct call *call)
     route_mark(route);
 }
 
-/* Returns true if the read must wait for a round. */
 static bool needs_round(const struct fresh *fresh, const struct call *call,
                         const struct subject *subject)
 {

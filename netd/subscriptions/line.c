@@ -306,8 +306,7 @@ static bool has_due(struct line *line)
     return line->may_be_due &= i < line->count;
 }
 
-/* Wakes waiters while a source is due. Waiters that are already asking go on to the remaining
- * sources, or call this again when they end. If nobody asks, owed news is passed back. */
+/* Waiters that are already asking go on to the remaining sources, or call this when they end. */
 static void dispatch(struct line *line)
 {
     for (struct waiter *waiter;

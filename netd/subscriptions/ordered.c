@@ -135,7 +135,6 @@ static uint32_t on_reminder(void *ctx)
     return 1;
 }
 
-/* LATEST begins after the end of the store. With CAUGHTUP, the first range ends there. */
 static void find_start(struct ordered_source *source)
 {
     struct subscription *subscription = source->subscription;

@@ -222,8 +222,7 @@ static BIO *reader_of(const struct buf *text)
     return reader;
 }
 
-/* Parses all certificates of the file, in their order. The key later tells which is the server's
- * own. */
+/* Parses all certificates of the file, in their order. */
 static enum err parse_chain(const struct config *config, struct certificate *certificate,
                             struct buf *error)
 {

@@ -59,7 +59,6 @@ void admission_leave(struct admission *admission, struct pass *pass, uint64_t no
     }
 }
 
-/* Takes the pass's next slots. Returns false if it must wait at a key. */
 static bool advance(struct admission *admission, struct pass *pass, uint64_t now_ms)
 {
     for (; pass->taken < pass->key_count; pass->taken++) {

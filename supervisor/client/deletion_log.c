@@ -102,7 +102,6 @@ static void find_head(struct deletion_log *log, uint32_t partition)
     buf_release(&why);
 }
 
-/* A page fails as a whole. Then its first event is asked for alone. */
 static void read_page(struct deletion_log *log, uint32_t partition)
 {
     struct span reply;

@@ -59,7 +59,6 @@ int find_run(const struct options *options)
     return done && search.rows > 0 ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
-/* The event with this id comes first, before those that name it. */
 static bool find_id(struct search *search, const char *text)
 {
     struct uuid id;

@@ -143,8 +143,7 @@ void group_put_cell(struct table *table, unsigned column, struct span text)
     buf_release(&visible);
 }
 
-/* Whether the error means that the group is missing. Redis has several texts for that, and one of
- * them advises MKSTREAM. */
+/* Redis has several errors for a missing group, and one of them advises MKSTREAM. */
 static bool means_missing(struct span error)
 {
     static const char *const begins[] = {"NOGROUP ", "ERR no such key",

@@ -82,8 +82,7 @@ static enum err move(const char *from, const char *to, const char *name, struct 
     return is_moved ? ERR_OK : ERR_IO;
 }
 
-/* Adapts the restored meta.json to this node, clears the node's own data, and moves the store in.
- * Returns ERR_EXISTS if the node has events. */
+/* Also adapts the restored meta.json to this node. Returns ERR_EXISTS if the node has events. */
 static enum err take(const struct config *config, const char *from, struct buf *error)
 {
     struct meta *meta;

@@ -92,9 +92,9 @@ static enum err check_entries(struct disk *disk, const struct table_file *file)
 }
 
 /* Compares the table's i-th segment with its index. A corrupt index is skipped, because it is
- * reported with its segment. If the segment was rewritten (another "edition"), its offsets differ,
- * so only its number of terms (hashes of tags and types) counts. If that has fallen, compaction
- * should have removed the table first, and ERR_CHANGED says that it is outdated. */
+ * reported with its segment. In another edition of the segment the offsets differ, so only the
+ * number of terms counts. If that has fallen, compaction should have removed the table first, and
+ * ERR_CHANGED says that it is outdated. */
 static enum err compare_with_index(struct disk *disk, const struct table_file *file, uint32_t i,
                                    uint64_t sum)
 {

@@ -58,8 +58,7 @@ uint64_t archive_last_position(const struct node *node, uint64_t req_id)
     return position;
 }
 
-/* Asks each bucket for its last position. A bucket reads this request just before the one to stop,
- * after which it takes no append. */
+/* A bucket reads this request just before the one to stop, after which it takes no append. */
 void archive_stop_ask_last(struct node *node)
 {
     const struct msg_stats_req request = {.req_id = ++node->stats_req_id};

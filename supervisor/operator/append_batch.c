@@ -326,7 +326,6 @@ static bool reconnect(struct append_batch *batch, uint64_t number)
     return false;
 }
 
-/* Fails this line if a signal is pending. */
 static bool is_interrupted(struct append_batch *batch, uint64_t number)
 {
     if (!interrupt_is_pending())

@@ -137,7 +137,6 @@ static void on_listed(void *ctx, const struct bucket_holds *buckets)
     end(request);
 }
 
-/* Returns the locks of all buckets as struct row, the oldest first. */
 static struct buf rows_of(const struct request *request, const struct bucket_holds *buckets)
 {
     struct buf rows = {0};
@@ -262,8 +261,7 @@ static void settle(struct request *request, bool commit,
             .deadline_ms = deadline_in(request, LIST_WAIT_MS), .ctx = request, .done = done});
 }
 
-/* A single node can't repair a corrupt prepare, which its bucket reports as ERR_READ. So a
- * committed transaction may lose such parts, but only when all others are stored. */
+/* A bucket reports a corrupt prepare as ERR_READ. A single node can't repair it. */
 static void on_committed(void *ctx, const struct bucket_holds *buckets)
 {
     struct request *request = ctx;

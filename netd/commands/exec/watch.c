@@ -173,9 +173,8 @@ bool watch_lacks_a_stream(const struct exec *exec)
     return false;
 }
 
-/* Looks the watched streams up again, for an EXEC without appends. Streams of several partition
- * keys are looked up one by one. They show one moment only if no reply is out of date, so those
- * lookups are linearizable, unless the client has chosen the consistency `any`. */
+/* Streams of several partition keys are looked up one by one. They show one moment only if no reply
+ * is out of date, so those lookups are linearizable, unless the client has chosen `any`. */
 void watch_check(struct exec *exec)
 {
     const struct watches *watches = &exec->transaction.watches;

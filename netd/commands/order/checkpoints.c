@@ -62,7 +62,6 @@ bool checkpoints_accept(struct request *request, struct reader_checkpoint checkp
     return shared == checkpoint.position;
 }
 
-/* A bare position may be any time, so it needn't be one that the store has reached. */
 bool checkpoints_accept_position(struct request *request, struct reader_checkpoint checkpoint)
 {
     const uint64_t shared = last_reached(request->services, checkpoint.position);
