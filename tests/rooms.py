@@ -91,7 +91,7 @@ ROOMS = {
     "supervisor/backup": "supervisor/node supervisor/files supervisor/operator bucketd/core/env.h bucketd/core/log"
                          " bucketd/core/division.h bucketd/core/groups bucketd/core/index/index.h"
                          " bucketd/core/index/segment_files.h bucketd/core/repair/rewrite.h bucketd/disk_posix.h"
-                         " bucketd/core/index/inventory.h bucketd/core/runs/slice.h bucketd/core/runs/file.h"
+                         " bucketd/core/index/inventory.h bucketd/core/runs/stream_record.h bucketd/core/runs/file.h"
                          " bucketd/readonly common/cli",
     "webd": "proto/client supervisor/operator/answer_json.h supervisor/operator/control_client.h"
             " supervisor/operator/lossy_json.h netd/tls/certificate.h",

@@ -1,10 +1,6 @@
 /* Finds the events that a corrupt log lacks, and looks for them elsewhere, for `restore
- * --accept-loss`. It only reads the bucket's files. A sequence is an event's number in its
- * partition, and has no gaps. A checkpoint, at the start of each segment, has every partition's
- * next sequence. A sorted run is a copy of sealed segments, with each stream's events together as a
- * "slice". A trim moves a stream's first version, and is recorded by an event in the partition's
- * stream `$deletions`. A position is an event's place in the global order, and ascends along a log.
- * A slot is a partition's index within its bucket.
+ * --accept-loss`. It only reads the bucket's files. Sequences have no gaps, and each segment's
+ * checkpoint has every partition's next one.
  *
  * 1. A walk over the intact entries and checkpoints follows each partition's sequences. Every
  *    sequence that is skipped is a lost event, whose position lies below the next known one.
@@ -35,13 +31,13 @@ struct survey {
     struct lost_events *lost;
     size_t open_gaps;  /* the number of gaps that await the next intact position as their limit */
     struct buf strays; /* struct stray */
-    struct buf items;  /* the unpacked items of a run's slice */
+    struct buf items;  /* the unpacked items of a run's stream record */
     struct buf trims;  /* the trims of one partition */
 };
 
 struct run_listing {
     const struct lost_events *lost;
-    lost_slice_fn *each;
+    lost_stream_fn *each;
     void *ctx;
 };
 
@@ -57,7 +53,7 @@ static struct lost_event *find(struct lost_events *lost, uint32_t partition, uin
 static struct lost_event *take_record(struct lost_events *lost, struct span record,
                                       uint64_t segment);
 static void on_run_name(void *ctx, const char *name);
-static lost_slice_fn take_copies;
+static lost_stream_fn take_copies;
 static void read_index(struct survey *survey, uint64_t segment);
 static enum err take_stream(struct lost_events *lost, struct index *index,
                             const struct stream_cursor *cursor, struct lost_event **ret_last);
@@ -107,7 +103,7 @@ void lost_events_release(struct lost_events *lost)
     *lost = (struct lost_events){0};
 }
 
-void lost_events_read_runs(const struct lost_events *lost, lost_slice_fn *each, void *ctx)
+void lost_events_read_runs(const struct lost_events *lost, lost_stream_fn *each, void *ctx)
 {
     struct disk *disk = lost->remnants->disk;
     const enum err err =
@@ -257,29 +253,29 @@ static void on_run_name(void *ctx, const char *name)
     struct disk *disk = listing->lost->remnants->disk;
     struct run_file *file = NULL;
     struct run_reader reader = {0};
-    struct slice slice;
+    struct stream_record stream;
     char path[RUN_PATH_LEN];
     if (!run_file_path_of_name(name, path) || run_file_open(disk, path, &file) != ERR_OK)
         return;
     run_reader_begin(&reader, file, 0);
     if (is_of_log(listing->lost, &file->header)) {
-        while (run_reader_next(&reader, disk, &slice) == ERR_OK)
-            listing->each(listing->ctx, &slice, file->header.id.to - 1);
+        while (run_reader_next(&reader, disk, &stream) == ERR_OK)
+            listing->each(listing->ctx, &stream, file->header.id.to - 1);
     }
     run_reader_release(&reader);
     run_file_free(file);
 }
 
 /* A run has only committed events, so its copy replaces a stray record. */
-static void take_copies(void *ctx, const struct slice *slice, uint64_t segment)
+static void take_copies(void *ctx, const struct stream_record *stream, uint64_t segment)
 {
     struct survey *survey = ctx;
-    struct slice unpacked = *slice;
+    struct stream_record unpacked = *stream;
     survey->items.len = 0;
-    if (slice_unpack(&unpacked, &survey->items) != ERR_OK)
+    if (stream_record_unpack(&unpacked, &survey->items) != ERR_OK)
         return;
     const struct span items = unpacked.stored;
-    for (size_t at = 0; at < items.len; at += slice_item_len(items.ptr + at)) {
+    for (size_t at = 0; at < items.len; at += stream_record_item_len(items.ptr + at)) {
         const struct span record = span_of(items.ptr + at, load_u32(items.ptr + at));
         struct lost_event *event =
             record.len > 0 ? take_record(survey->lost, record, segment) : NULL;

@@ -58,11 +58,11 @@ void lost_events_release(struct lost_events *lost);
 /* Adds source 3, and returns the same errors. */
 enum err lost_names_deduce(struct lost_events *lost) MUST_CHECK;
 
-struct slice;
-/* Calls `each` for every stream's slice in the sorted runs that belong to this log, with the run's
+struct stream_record;
+/* Calls `each` for every stream's record in the sorted runs that belong to this log, with the run's
  * last segment. A corrupt run is read up to its corruption. */
-typedef void lost_slice_fn(void *ctx, const struct slice *slice, uint64_t segment);
-void lost_events_read_runs(const struct lost_events *lost, lost_slice_fn *each, void *ctx);
+typedef void lost_stream_fn(void *ctx, const struct stream_record *stream, uint64_t segment);
+void lost_events_read_runs(const struct lost_events *lost, lost_stream_fn *each, void *ctx);
 
 /* Copies bytes into lost->bytes. */
 struct lost_bytes lost_events_keep(struct lost_events *lost, struct span bytes);

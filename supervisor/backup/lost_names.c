@@ -13,7 +13,7 @@
 #include <stdlib.h>
 
 #include "bucketd/core/log/deletion.h"
-#include "bucketd/core/runs/slice.h"
+#include "bucketd/core/runs/stream_record.h"
 #include "common/assert.h"
 #include "common/partition_map.h"
 #include "supervisor/backup/lost_events.h"
@@ -38,7 +38,7 @@ static bool lacks_names(const struct lost_partition *partition);
 static enum err on_entry(void *ctx, const struct wal_entry *entry, bool follows_gap);
 static enum err pass_lost(struct naming *naming, uint32_t partition, uint64_t sequence);
 static enum err pass_event(struct naming *naming, const struct event_view *event);
-static lost_slice_fn on_slice;
+static lost_stream_fn on_stream_record;
 static struct verify_stream *name_skipped(struct naming *naming, const struct evidence *evidence);
 static size_t find_free(const struct lost_partition *partition, size_t from);
 
@@ -65,7 +65,7 @@ enum err lost_names_deduce(struct lost_events *lost)
         err = pass_lost(&naming, partition_at(config->bucket, slot, config->bucket_count),
                         UINT64_MAX);
     if (err == ERR_OK)
-        lost_events_read_runs(lost, on_slice, &naming);
+        lost_events_read_runs(lost, on_stream_record, &naming);
     verify_streams_free(naming.streams);
     free(naming.passed);
     buf_release(&naming.record);
@@ -136,11 +136,11 @@ static enum err pass_event(struct naming *naming, const struct event_view *event
 }
 
 /* A sorted run also knows the streams that have ended within a gap. */
-static void on_slice(void *ctx, const struct slice *slice, uint64_t segment)
+static void on_stream_record(void *ctx, const struct stream_record *stream, uint64_t segment)
 {
     (void)segment;
-    (void)name_skipped(ctx, &(struct evidence){slice->partition, slice->name, slice->partition_key,
-                                               slice->next, UINT64_MAX});
+    (void)name_skipped(ctx, &(struct evidence){stream->partition, stream->name,
+                                               stream->partition_key, stream->next, UINT64_MAX});
 }
 
 /* Assigns the versions that the stream has skipped, and returns the stream. Its next version is

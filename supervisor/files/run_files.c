@@ -34,7 +34,7 @@ static void verify_name(void *ctx, const char *name);
 static enum err check_content(const struct verifying *verifying, const struct run_file *file);
 static bool is_emptied(const struct emptied_events *emptied, const struct event_view *event);
 static void print_header(const struct run_header *header, bool json);
-static void print_slice(const struct slice *slice, size_t stored_len, bool json);
+static void print_record(const struct stream_record *record, size_t stored_len, bool json);
 static void print_object(json_t *object);
 
 void emptied_events_add(struct emptied_events *emptied, uint32_t partition, uint64_t sequence)
@@ -94,13 +94,14 @@ static enum err check_content(const struct verifying *verifying, const struct ru
 {
     struct run_reader reader = {0};
     struct buf items = {0};
-    struct slice slice;
+    struct stream_record record;
     enum err err = ERR_OK;
     run_reader_begin(&reader, file, 0);
-    while (err == ERR_OK && (err = run_reader_next(&reader, verifying->disk, &slice)) == ERR_OK) {
+    while (err == ERR_OK && (err = run_reader_next(&reader, verifying->disk, &record)) == ERR_OK) {
         items.len = 0;
-        err = slice_unpack(&slice, &items);
-        for (size_t at = 0; err == ERR_OK && at < items.len; at += slice_item_len(items.ptr + at)) {
+        err = stream_record_unpack(&record, &items);
+        for (size_t at = 0; err == ERR_OK && at < items.len;
+             at += stream_record_item_len(items.ptr + at)) {
             struct event_read event;
             if (event_read(span_of(items.ptr + at, load_u32(items.ptr + at)), &event) &&
                 (event.view.more & MORE_EMPTIED) == 0 &&
@@ -137,18 +138,18 @@ int run_files_dump(const char *path, bool json)
     struct run_file *file = NULL;
     struct run_reader reader = {0};
     struct buf items = {0};
-    struct slice slice;
+    struct stream_record record;
     enum err err = run_file_open(disk, "run", &file);
     if (err == ERR_OK) {
         print_header(&file->header, json);
         run_reader_begin(&reader, file, 0);
     }
-    while (err == ERR_OK && (err = run_reader_next(&reader, disk, &slice)) == ERR_OK) {
-        const size_t stored_len = slice.stored.len;
+    while (err == ERR_OK && (err = run_reader_next(&reader, disk, &record)) == ERR_OK) {
+        const size_t stored_len = record.stored.len;
         items.len = 0;
-        err = slice_unpack(&slice, &items);
+        err = stream_record_unpack(&record, &items);
         if (err == ERR_OK)
-            print_slice(&slice, stored_len, json);
+            print_record(&record, stored_len, json);
     }
     buf_release(&items);
     run_reader_release(&reader);
@@ -183,28 +184,29 @@ static void print_header(const struct run_header *header, bool json)
            header->items, id->disk_id);
 }
 
-/* Prints one stream's slice, which must be unpacked. An item begins with the length of its copy, or
- * 0 if it is only an address. JSON gets the name without escaped_print's quotes. */
-static void print_slice(const struct slice *slice, size_t stored_len, bool json)
+/* Prints one stream record, which must be unpacked. An item begins with the length of its
+ * copy, or 0 if it is only an address. JSON gets the name without escaped_print's quotes. */
+static void print_record(const struct stream_record *record, size_t stored_len, bool json)
 {
     struct buf name = {0};
     uint32_t copies = 0;
-    for (size_t at = 0; at < slice->stored.len; at += slice_item_len(slice->stored.ptr + at))
-        copies += load_u32(slice->stored.ptr + at) != 0;
-    escaped_print(&name, slice->name);
+    for (size_t at = 0; at < record->stored.len;
+         at += stream_record_item_len(record->stored.ptr + at))
+        copies += load_u32(record->stored.ptr + at) != 0;
+    escaped_print(&name, record->name);
     if (json)
         print_object(json_pack(
             "{s:s, s:I, s:s%, s:I, s:I, s:I, s:I, s:I, s:I}", "type", "bundle", "partition",
-            (json_int_t)slice->partition, "stream", name.ptr + 1, name.len - 2, "from_version",
-            (json_int_t)slice->begin, "next_version", (json_int_t)slice->next, "trimmed_below",
-            (json_int_t)slice->first, "events", (json_int_t)copies, "addresses",
-            (json_int_t)(slice->count - copies), "bytes", (json_int_t)stored_len));
+            (json_int_t)record->partition, "stream", name.ptr + 1, name.len - 2, "from_version",
+            (json_int_t)record->begin, "next_version", (json_int_t)record->next, "trimmed_below",
+            (json_int_t)record->first, "events", (json_int_t)copies, "addresses",
+            (json_int_t)(record->count - copies), "bytes", (json_int_t)stored_len));
     else
         printf("partition %" PRIu32 ", stream %.*s: versions from %" PRIu64 ", next %" PRIu64
                ", trimmed below %" PRIu64 ", events %" PRIu32 ", addresses %" PRIu32
                ", bytes %zu\n",
-               slice->partition, (int)name.len, (const char *)name.ptr, slice->begin, slice->next,
-               slice->first, copies, slice->count - copies, stored_len);
+               record->partition, (int)name.len, (const char *)name.ptr, record->begin,
+               record->next, record->first, copies, record->count - copies, stored_len);
     buf_release(&name);
 }
 

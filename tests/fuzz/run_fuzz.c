@@ -1,7 +1,7 @@
 /* Fuzzes the files of sorted runs, the copies of finished log segments in which a stream's events
- * lie together as a slice. Slices are stored in slots, each with a CRC. Reading, checking and
- * erasing must end, and never go beyond a buffer. A file that passes the check must still pass it
- * after an erasure that succeeds.
+ * lie together as a stream record. Stream records are stored in slots, each with a CRC. Reading,
+ * checking and erasing must end, and never go beyond a buffer. A file that passes the check must
+ * still pass it after an erasure that succeeds.
  *
  * A file has a header, one slot for each hash of a stream name, a directory with the slots'
  * offsets, and the first hash of each directory page. The input's first byte chooses: raw bytes as
@@ -17,15 +17,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len);
 
 #define STREAMS 6U
 
-/* Compresses a slice's items again, which must then unpack to the same items. `known` is the block
- * that they came from, which slice_compress may reuse. */
-static void compress_again(struct slice slice, struct span known)
+/* Compresses a stream record's items again, which must then unpack to the same items. `known` is
+ * the block that they came from, which stream_record_compress may reuse. */
+static void compress_again(struct stream_record record, struct span known)
 {
-    const struct span items = slice.stored;
-    char block[SLICE_BYTES_MAX];
+    const struct span items = record.stored;
+    char block[STREAM_RECORD_BYTES_MAX];
     struct buf again = {0};
-    slice_compress(&slice, known.len < items.len ? known : (struct span){0}, block);
-    ASSERT(slice_unpack(&slice, &again) == ERR_OK && span_equal(slice.stored, items));
+    stream_record_compress(&record, known.len < items.len ? known : (struct span){0}, block);
+    ASSERT(stream_record_unpack(&record, &again) == ERR_OK && span_equal(record.stored, items));
     buf_release(&again);
 }
 
@@ -33,14 +33,14 @@ static void read_slot(struct span slot)
 {
     struct buf items = {0};
     struct buf out = {0};
-    struct slice slice;
-    while (slice_read(&slot, &slice) == ERR_OK) {
-        const struct span stored = slice.stored;
-        if (slice_unpack(&slice, &items) != ERR_OK)
+    struct stream_record record;
+    while (stream_record_read(&slot, &record) == ERR_OK) {
+        const struct span stored = record.stored;
+        if (stream_record_unpack(&record, &items) != ERR_OK)
             break;
-        compress_again(slice, stored);
-        slice_keep(&slice, slice.count / 2, SLICE_BYTES_MAX);
-        slice_write(&out, &slice);
+        compress_again(record, stored);
+        stream_record_keep(&record, record.count / 2, STREAM_RECORD_BYTES_MAX);
+        stream_record_write(&out, &record);
     }
     buf_release(&items);
     buf_release(&out);
@@ -69,9 +69,9 @@ static struct run_file *write_file(struct disk *disk, struct run_erasures *batch
             items.len += load_u32(to);
         }
         buf_append_zeros(&items, sizeof(struct run_address));
-        const struct slice slice = {
+        const struct stream_record record = {
             .name = name, .next = i + 1, .count = i + 1, .stored = buf_span(&items)};
-        ASSERT(run_writer_add(&writer, i / 2, slice, (struct span){0}, i % 2 == 1) == ERR_OK);
+        ASSERT(run_writer_add(&writer, i / 2, record, (struct span){0}, i % 2 == 1) == ERR_OK);
         erasures_add(&batch->set, 0, name, 0);
         BUF_PUSH(uint32_t, &batch->hashes, i);
         buf_release(&items);

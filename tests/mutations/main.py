@@ -25,8 +25,8 @@ CAUGHT_SHARE_MIN = 0.9
 SUBJECTS = {
     "durability": {"bucketd/core": "log/* raft/* events/commit", "bucketd": "flusher"},
     "deletion": {"bucketd/core": "deletion/* deleting write/deletes write/erase_ids write/expiry write/max_age"
-                                 " write/retention events/trims events/ack_floor repair/purge repair/reclaim*"
-                                 " repair/segment_compaction runs/erase"},
+                                 " write/retention events/trims events/ack_floor repair/reclaim*"
+                                 " repair/segment_compaction repair/corrupt_compaction runs/erase"},
     "guards": {"bucketd/core": "write/checks write/conditions write/duplicates write/guards events/versions"
                                " transactions/* holds/holds", "netd/commands": "commit/* exec/*"},
     "permissions": {"netd": "users/* commands/rights commands/needs clients/login clients/accounts"},

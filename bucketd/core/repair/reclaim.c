@@ -491,7 +491,7 @@ static void place(struct reclaim *reclaim, uint64_t now)
     }
     log_info(env->log, "segment.emptied", "segment=%" PRIu64 " bytes=%" PRIu64 " before=%" PRIu64,
              compaction->segment, after, before);
-    if (compaction->purge != NULL)
+    if (compaction->corrupt != NULL)
         log_warn(env->log, "segment.purged",
                  "segment=%" PRIu64 " effect=\"erased content is gone, the corruption stays\"",
                  compaction->segment);

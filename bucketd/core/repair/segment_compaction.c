@@ -26,7 +26,7 @@
 #define BATCH_BYTES (24U << 10)
 
 static enum err whole_piece(struct segment_compaction *compaction, struct disk *disk);
-static enum err begin_purge(struct segment_compaction *compaction, struct disk *disk);
+static enum err begin_corrupt(struct segment_compaction *compaction, struct disk *disk);
 static enum err damaged_piece(struct segment_compaction *compaction);
 static enum err open_old(struct segment_compaction *compaction, struct disk *disk);
 static bool has_new_trims(const struct segment_compaction *compaction,
@@ -41,15 +41,15 @@ static enum err finish(struct segment_compaction *compaction);
 enum err segment_compaction_piece(struct segment_compaction *compaction, struct disk *disk)
 {
     compaction->piece_bytes = 0;
-    if (compaction->purge != NULL)
+    if (compaction->corrupt != NULL)
         return damaged_piece(compaction);
     const enum err err = whole_piece(compaction, disk);
-    /* A purge is the last resort. A read that has failed may succeed the next time, and without the
-     * old header and checkpoint no new file can be made. */
+    /* Compacting the corrupt file is the last resort. A read that has failed may succeed the next
+     * time, and without the old header and checkpoint no new file can be made. */
     if (err != ERR_CORRUPT || !compaction->is_only_copy || compaction->read.err == ERR_IO ||
         compaction->start.state.next_seq == NULL)
         return err;
-    return begin_purge(compaction, disk);
+    return begin_corrupt(compaction, disk);
 }
 
 static enum err whole_piece(struct segment_compaction *compaction, struct disk *disk)
@@ -66,7 +66,7 @@ static enum err whole_piece(struct segment_compaction *compaction, struct disk *
 
 void segment_compaction_release(struct segment_compaction *compaction)
 {
-    purge_free(compaction->purge);
+    corrupt_compaction_free(compaction->corrupt);
     erasures_clear(&compaction->plan);
     free(compaction->start.state.next_seq);
     wal_reader_close(&compaction->old);
@@ -77,27 +77,29 @@ void segment_compaction_release(struct segment_compaction *compaction)
 }
 
 /* Trimmed events alone are no reason to touch a damaged file. */
-static enum err begin_purge(struct segment_compaction *compaction, struct disk *disk)
+static enum err begin_corrupt(struct segment_compaction *compaction, struct disk *disk)
 {
-    const struct purge_task task = {.config = &compaction->config,
-                                    .start = &compaction->start,
-                                    .plan = &compaction->plan,
-                                    .kept = &compaction->kept,
-                                    .rewrite = &compaction->rewrite,
-                                    .hash_seed = compaction->hash_seed,
-                                    .indexed = !compaction->is_unindexed};
+    const struct corrupt_compaction_task task = {.config = &compaction->config,
+                                                 .start = &compaction->start,
+                                                 .plan = &compaction->plan,
+                                                 .kept = &compaction->kept,
+                                                 .rewrite = &compaction->rewrite,
+                                                 .hash_seed = compaction->hash_seed,
+                                                 .indexed = !compaction->is_unindexed};
     compaction->state =
         compaction->has_erased || compaction->minds_cuts ? COMPACTION_LOOKS : COMPACTION_NEEDLESS;
-    return compaction->state == COMPACTION_LOOKS ? purge_open(&task, disk, &compaction->purge)
-                                                 : ERR_OK;
+    return compaction->state == COMPACTION_LOOKS
+               ? corrupt_compaction_open(&task, disk, &compaction->corrupt)
+               : ERR_OK;
 }
 
 static enum err damaged_piece(struct segment_compaction *compaction)
 {
-    enum purge_pass pass = PURGE_LOCATES;
-    const enum err err = purge_piece(compaction->purge, &pass, &compaction->piece_bytes);
-    if (pass == PURGE_WRITTEN || pass == PURGE_NEEDLESS)
-        compaction->state = pass == PURGE_WRITTEN ? COMPACTION_WRITTEN : COMPACTION_NEEDLESS;
+    enum corrupt_pass pass = CORRUPT_LOCATES;
+    const enum err err =
+        corrupt_compaction_piece(compaction->corrupt, &pass, &compaction->piece_bytes);
+    if (pass == CORRUPT_WRITTEN || pass == CORRUPT_NEEDLESS)
+        compaction->state = pass == CORRUPT_WRITTEN ? COMPACTION_WRITTEN : COMPACTION_NEEDLESS;
     return err;
 }
 

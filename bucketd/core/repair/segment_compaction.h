@@ -1,12 +1,12 @@
 /* Rewrites one sealed segment, in pieces: deleted events and settled prepares lose their content,
  * and entries that were truncated from the log are left out. A file in which nothing would change
  * is only read, or not even that. A damaged file waits for its repair, or if there can be none, is
- * rewritten with its corrupt bytes copied along (purge.h). */
+ * rewritten with its corrupt bytes copied along (corrupt_compaction.h). */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
 #include "bucketd/core/log/history.h"
-#include "bucketd/core/repair/purge.h"
+#include "bucketd/core/repair/corrupt_compaction.h"
 #include "bucketd/core/repair/sample.h"
 
 enum compaction_state {
@@ -43,7 +43,7 @@ struct segment_compaction {
     uint64_t next_idx;
     struct buf entry;
     struct rewrite rewrite;
-    struct purge *purge; /* NULL until damage is found */
+    struct corrupt_compaction *corrupt; /* NULL until damage is found */
 };
 
 /* Works on the next few megabytes, in a job. Returns ERR_CORRUPT or ERR_NOTFOUND if the old file

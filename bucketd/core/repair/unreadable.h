@@ -1,6 +1,6 @@
 /* The corrupt stretches of a segment's file, and the events that the segment's index places in
- * them. The compaction of such a file (purge.h) zeroes the content of those that are deleted, and
- * puts all of them into the new index, so that reading them still fails as corrupt. */
+ * them. The compaction of such a file (corrupt_compaction.h) zeroes the content of those that are
+ * deleted, and puts all of them into the new index, so that reading them still fails as corrupt. */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"

@@ -30,8 +30,8 @@ struct stamping {
 static void stamp_name(void *ctx, const char *name);
 static enum err erase_hash(struct erasing *erasing, uint32_t hash);
 static void count_cost(struct erasing *erasing, struct run_slot slot);
-static enum err rewrite_slot(struct erasing *erasing, struct span slices, bool keeps_items);
-static enum err empty_items(struct erasing *erasing, struct slice *slice);
+static enum err rewrite_slot(struct erasing *erasing, struct span records, bool keeps_items);
+static enum err empty_items(struct erasing *erasing, struct stream_record *record);
 
 bool run_erasures_take(struct run_erasures *batch, const struct format_salt *salt,
                        const struct erasures *waiting, size_t *at)
@@ -121,7 +121,7 @@ static enum err erase_hash(struct erasing *erasing, uint32_t hash)
     const struct run_file *file = erasing->file;
     struct run_page page;
     struct run_slot slot;
-    struct span slices = {0};
+    struct span records = {0};
     uint32_t number;
     if (!run_file_find_page(file, hash, &number))
         return ERR_OK;
@@ -130,15 +130,15 @@ static enum err erase_hash(struct erasing *erasing, uint32_t hash)
         return err;
     erasing->old.len = 0;
     erasing->is_concerned = false;
-    err = run_file_read_slot(disk, erasing->handle, file, slot, &erasing->old, &slices);
+    err = run_file_read_slot(disk, erasing->handle, file, slot, &erasing->old, &records);
     if (err == ERR_OK)
-        err = rewrite_slot(erasing, slices, true);
+        err = rewrite_slot(erasing, records, true);
     count_cost(erasing, slot);
     if (!erasing->is_concerned)
         return err;
     /* An event without content may be the longer one, and the others may compress less well. */
     if (err == ERR_OK && erasing->new.len > slot.len)
-        err = rewrite_slot(erasing, slices, false);
+        err = rewrite_slot(erasing, records, false);
     if (err != ERR_OK || erasing->new.len > slot.len)
         return err != ERR_OK ? err : ERR_CORRUPT;
     buf_append_zeros(&erasing->new, slot.len - erasing->new.len);
@@ -158,41 +158,42 @@ static void count_cost(struct erasing *erasing, struct run_slot slot)
     erasing->paid_page = end;
 }
 
-static enum err rewrite_slot(struct erasing *erasing, struct span slices, bool keeps_items)
+static enum err rewrite_slot(struct erasing *erasing, struct span records, bool keeps_items)
 {
-    struct slice slice;
-    char block[SLICE_BYTES_MAX];
+    struct stream_record record;
+    char block[STREAM_RECORD_BYTES_MAX];
     enum err err;
     erasing->new.len = 0;
     buf_append_zeros(&erasing->new, sizeof(uint32_t));
-    while ((err = slice_read(&slices, &slice)) == ERR_OK &&
-           (err = empty_items(erasing, &slice)) == ERR_OK) {
-        slice_keep(&slice, keeps_items ? SLICE_ITEMS_MAX : 0, SLICE_BYTES_MAX);
+    while ((err = stream_record_read(&records, &record)) == ERR_OK &&
+           (err = empty_items(erasing, &record)) == ERR_OK) {
+        stream_record_keep(&record, keeps_items ? STREAM_RECORD_ITEMS_MAX : 0,
+                           STREAM_RECORD_BYTES_MAX);
         if (erasing->batch->compresses)
-            slice_compress(&slice, (struct span){0}, block);
-        slice_write(&erasing->new, &slice);
+            stream_record_compress(&record, (struct span){0}, block);
+        stream_record_write(&erasing->new, &record);
     }
     return err == ERR_NOTFOUND ? ERR_OK : err;
 }
 
-/* Empties the erased items, and leaves the slice unpacked. An emptied copy gets 0 for its hash,
- * because the log's hash chain is never computed from a copy. */
-static enum err empty_items(struct erasing *erasing, struct slice *slice)
+/* Empties the erased items, and leaves the stream record unpacked. An emptied copy gets 0 for its
+ * hash, because the log's hash chain is never computed from a copy. */
+static enum err empty_items(struct erasing *erasing, struct stream_record *record)
 {
     struct buf *kept = &erasing->kept;
     erasing->items.len = kept->len = 0;
-    const enum err err = slice_unpack(slice, &erasing->items);
+    const enum err err = stream_record_unpack(record, &erasing->items);
     if (err != ERR_OK)
         return err;
-    const uint8_t *item = slice->stored.ptr;
+    const uint8_t *item = record->stored.ptr;
     /* An earlier try may have dropped the items (step 2), without reaching the disk. */
-    erasing->is_concerned |= slice->count == 0;
-    for (uint64_t version = slice->next - slice->count; version < slice->next; version++) {
-        const size_t len = slice_item_len(item);
+    erasing->is_concerned |= record->count == 0;
+    for (uint64_t version = record->next - record->count; version < record->next; version++) {
+        const size_t len = stream_record_item_len(item);
         struct event_read event;
         /* An address begins with 0, and has no content. A copy begins with its length. */
         if (load_u32(item) == 0 ||
-            !erasures_have(&erasing->batch->set, slice->partition, slice->name, version)) {
+            !erasures_have(&erasing->batch->set, record->partition, record->name, version)) {
             buf_append(kept, item, len);
         } else if (event_read(span_of(item, len), &event)) {
             uint8_t *to = buf_reserve(kept, len + EVENT_BYTES_BOUND);
@@ -204,6 +205,6 @@ static enum err empty_items(struct erasing *erasing, struct slice *slice)
         }
         item += len;
     }
-    slice->stored = buf_span(kept);
+    record->stored = buf_span(kept);
     return ERR_OK;
 }

@@ -21,7 +21,7 @@
 static enum err read_header(struct disk *disk, struct file *handle, struct run_file *file);
 static bool is_ascending(const struct run_file *file, const struct run_page *page);
 static enum err check_slot(const struct run_file *file, struct run_slot slot, const uint8_t *bytes,
-                           struct span *ret_slices);
+                           struct span *ret_records);
 static enum err next_slot(struct run_reader *reader, struct disk *disk);
 static enum err fill_reader(struct run_reader *reader, struct disk *disk);
 
@@ -206,12 +206,12 @@ bool run_page_find(const struct run_page *page, uint32_t hash, struct run_slot *
 }
 
 enum err run_file_read_slot(struct disk *disk, struct file *handle, const struct run_file *file,
-                            struct run_slot slot, struct buf *out, struct span *ret_slices)
+                            struct run_slot slot, struct buf *out, struct span *ret_records)
 {
     uint8_t *to = buf_reserve(out, slot.len);
     enum err err = read_all(disk, handle, slot.offset, to, slot.len);
     if (err == ERR_OK)
-        err = check_slot(file, slot, to, ret_slices);
+        err = check_slot(file, slot, to, ret_records);
     out->len += err == ERR_OK ? slot.len : 0;
     return err;
 }
@@ -222,11 +222,11 @@ void run_slot_seal(uint32_t base, struct run_slot slot, uint8_t *bytes)
 }
 
 static enum err check_slot(const struct run_file *file, struct run_slot slot, const uint8_t *bytes,
-                           struct span *ret_slices)
+                           struct span *ret_records)
 {
     if (load_u32(bytes) != wal_record_crc(file->base, slot.offset, bytes, slot.len))
         return ERR_CORRUPT;
-    *ret_slices = span_of(bytes + sizeof(uint32_t), slot.len - sizeof(uint32_t));
+    *ret_records = span_of(bytes + sizeof(uint32_t), slot.len - sizeof(uint32_t));
     return ERR_OK;
 }
 
@@ -237,14 +237,15 @@ void run_reader_begin(struct run_reader *reader, const struct run_file *file, ui
     reader->file = file;
     reader->hash_from = hash;
     reader->next_page = reader->next_slot = reader->page.count = 0;
-    reader->window.len = reader->slices.len = 0;
+    reader->window.len = reader->records.len = 0;
     (void)run_file_find_page(file, (uint32_t)hash, &reader->next_page);
 }
 
-enum err run_reader_next(struct run_reader *reader, struct disk *disk, struct slice *ret_slice)
+enum err run_reader_next(struct run_reader *reader, struct disk *disk,
+                         struct stream_record *ret_record)
 {
     enum err err;
-    while ((err = slice_read(&reader->slices, ret_slice)) == ERR_NOTFOUND &&
+    while ((err = stream_record_read(&reader->records, ret_record)) == ERR_NOTFOUND &&
            (err = next_slot(reader, disk)) == ERR_OK)
         continue;
     return err;
@@ -276,7 +277,7 @@ static enum err next_slot(struct run_reader *reader, struct disk *disk)
     reader->hash = page->entries[reader->next_slot++].hash;
     reader->read_bytes += slot.len;
     return check_slot(reader->file, slot,
-                      reader->window.ptr + (slot.offset - reader->window_offset), &reader->slices);
+                      reader->window.ptr + (slot.offset - reader->window_offset), &reader->records);
 }
 
 /* Fills the reader with the next directory page, or with the next slots of its page. */
@@ -307,14 +308,14 @@ enum err run_file_check(struct disk *disk, const struct run_file *file, uint64_t
 {
     struct run_reader reader = {0};
     struct buf items = {0};
-    struct slice slice;
+    struct stream_record record;
     enum err err;
     run_reader_begin(&reader, file, *hash);
-    while ((err = run_reader_next(&reader, disk, &slice)) == ERR_OK &&
+    while ((err = run_reader_next(&reader, disk, &record)) == ERR_OK &&
            (reader.read_bytes <= bytes || reader.hash == *hash)) {
         *hash = reader.hash;
         items.len = 0;
-        err = slice_unpack(&slice, &items);
+        err = stream_record_unpack(&record, &items);
         if (err != ERR_OK)
             break;
     }

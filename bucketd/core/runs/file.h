@@ -5,7 +5,7 @@
 #pragma once
 
 #include "bucketd/core/env.h"
-#include "bucketd/core/runs/slice.h"
+#include "bucketd/core/runs/stream_record.h"
 
 struct run_file {
     struct run_header header;
@@ -49,33 +49,34 @@ bool run_file_find_page(const struct run_file *file, uint32_t hash, uint32_t *re
 enum err run_file_read_page(struct disk *disk, struct file *handle, const struct run_file *file,
                             uint32_t number, struct run_page *page) MUST_CHECK;
 bool run_page_find(const struct run_page *page, uint32_t hash, struct run_slot *ret_slot);
-/* Appends the slot to `out`. *ret_slices is a view of the bytes after its CRC. */
+/* Appends the slot to `out`. *ret_records is a view of the bytes after its CRC. */
 enum err run_file_read_slot(struct disk *disk, struct file *handle, const struct run_file *file,
                             struct run_slot slot, struct buf *out,
-                            struct span *ret_slices) MUST_CHECK;
+                            struct span *ret_records) MUST_CHECK;
 /* Puts the CRC into a slot's bytes. */
 void run_slot_seal(uint32_t base, struct run_slot slot, uint8_t *bytes);
 
-/* A reader delivers a file's slices in their order, from a hash on. It keeps no file open. */
+/* A reader delivers a file's stream records in their order, from a hash on. It keeps no file
+ * open. */
 struct run_reader {
     const struct run_file *file;
     uint64_t hash_from;
-    uint64_t hash;       /* the hash of the last slice returned */
+    uint64_t hash;       /* the hash of the last stream record returned */
     uint64_t read_bytes; /* the total size of the slots delivered so far */
 
     uint32_t next_page, next_slot;
     struct run_page page;
     struct buf window; /* read-ahead: the file's bytes from `window_offset` on */
     uint32_t window_offset;
-    struct span slices; /* the unread rest of the current slot */
+    struct span records; /* the unread rest of the current slot */
 };
 
 /* The reader must be zeroed, or have been used before. */
 void run_reader_begin(struct run_reader *reader, const struct run_file *file, uint64_t hash);
-/* The slice is a view that lives until the next call. Returns ERR_NOTFOUND at the file's end, and
- * ERR_CORRUPT if the file is missing. */
+/* The stream record is a view that lives until the next call. Returns ERR_NOTFOUND at the file's
+ * end, and ERR_CORRUPT if the file is missing. */
 enum err run_reader_next(struct run_reader *reader, struct disk *disk,
-                         struct slice *ret_slice) MUST_CHECK;
+                         struct stream_record *ret_record) MUST_CHECK;
 void run_reader_release(struct run_reader *reader);
 
 /* Verifies about `bytes` of slots from *hash on. Sets *hash to where the next call continues, which

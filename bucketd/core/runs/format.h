@@ -1,14 +1,14 @@
 /* The file format of sorted runs. Numbers are little-endian.
  *
  * A run is a derived copy of consecutive sealed segments, in which each stream lies in one piece: a
- * slice (slice.h). It is sorted by the top 32 bits of the streams' hashes, and split into files by
- * ranges of them. A *slot* holds the slices of one hash.
+ * stream record (stream_record.h). It is sorted by the top 32 bits of the streams' hashes, and
+ * split into files by ranges of them. A *slot* holds the stream records of one hash.
  *
  *   segments/runs/<first segment>-<end segment>-<first hash>.run
  *   +------------------+ 0
  *   | run_header       |
  *   +------------------+
- *   | slots            |  one for each hash:  crc u32 | its slices, nearly always one | zeros
+ *   | slots            |  one for each hash:  crc u32 | stream records, mostly one | zeros
  *   +------------------+ directory (4 KiB aligned)
  *   | run_page[]       |  hash and offset of each slot
  *   +------------------+
@@ -50,7 +50,7 @@ struct run_header {
     uint32_t has_copies : 1;   /* 0 if all items are addresses, so that the file has no content */
     uint32_t stamp : 31;       /* see run_stamp_of; 0 without copies, or before the first erasure */
     uint32_t families;         /* the sum of run_edition_family over the run's segments */
-    uint64_t items;            /* the count over all slices */
+    uint64_t items;            /* the count over all stream records */
     uint64_t copied_bytes;     /* the uncompressed size of all items; 0 without copies */
 };
 _Static_assert(sizeof(struct run_header) == 120, "fixed layout");
@@ -95,8 +95,8 @@ struct run_page {
 };
 _Static_assert(sizeof(struct run_page) == FORMAT_BLOCK, "fixed layout");
 
-/* An item of a slice is an event's record, with its length in the place of its CRC, or else the
- * event's address. */
+/* An item of a stream record is an event's record, with its length in the place of its CRC, or else
+ * the event's address. */
 struct run_address {
     uint32_t zero;
     uint32_t segment, offset;
@@ -104,9 +104,10 @@ struct run_address {
 };
 _Static_assert(sizeof(struct run_address) == 16, "fixed layout");
 
-/* A slice has the newest items that fit both limits. A larger event has only its address. */
-#define SLICE_ITEMS_MAX      128U
-#define SLICE_BYTES_MAX      (32U << 10)
-#define SLICE_COPY_BYTES_MAX (4U << 10)
+/* A stream record has the newest items that fit both limits. A larger event has only its
+ * address. */
+#define STREAM_RECORD_ITEMS_MAX      128U
+#define STREAM_RECORD_BYTES_MAX      (32U << 10)
+#define STREAM_RECORD_COPY_BYTES_MAX (4U << 10)
 /* The limit of a slot. Only stream names that were made to collide come near it. */
 #define RUN_SLOT_BYTES_MAX (1U << 20)

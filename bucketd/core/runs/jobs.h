@@ -1,7 +1,7 @@
 /* The background work on a bucket's sorted runs. A scheduler starts these jobs
  * (merges/scheduler.h):
  *
- *   erase   rewrites the slices of a batch of deleted events
+ *   erase   rewrites the stream records of a batch of deleted events
  *   merge   writes a piece of a file; policy.h chooses the merge
  *   check   reads a piece of a run
  *

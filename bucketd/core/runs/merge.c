@@ -1,22 +1,23 @@
-/* A k-way merge of older runs and of sealed segments, each of which delivers slices in ascending
- * order of their streams' hashes.
+/* A k-way merge of older runs and of sealed segments, each of which delivers stream records in
+ * ascending order of their streams' hashes.
  *
  * For the lowest hash of all inputs, the merge:
- *   1. takes that hash's slices from each input, the oldest input first;
- *   2. joins those of one stream. A slice's items are its newest versions without a gap, so older
- *      items are dropped if the newer slice doesn't have all of its own;
- *   3. hands each joined slice to the writer, which compresses only what follows its oldest block.
- * If the hash has only one slice, and that comes from a run, the merge copies it as it is stored.
- * The reader has verified its checksum, and an erasure has rewritten it in place, so it needs
- * neither unpacking nor compressing.
- * A piece or a file ends only between two hashes, so a stream is never split. */
+ *   1. takes that hash's stream records from each input, the oldest input first;
+ *   2. joins those of one stream. A stream record's items are its newest versions without a gap, so
+ *      older items are dropped if the newer stream record doesn't have all of its own;
+ *   3. hands each joined stream record to the writer, which compresses only what follows its oldest
+ *      block.
+ * If the hash has only one stream record, and that comes from a run, the merge copies it as it is
+ * stored. The reader has verified its checksum, and an erasure has rewritten it in place, so it
+ * needs neither unpacking nor compressing. A piece or a file ends only between two hashes, so a
+ * stream is never split. */
 #include "bucketd/core/runs/merge.h"
 
 #include "common/assert.h"
 
 /* A stream on its way to the output. Its memory is reused for the next one. */
 struct joined {
-    struct slice slice; /* join_hash sets the spans just before it writes the slice. */
+    struct stream_record record; /* join_hash sets the spans just before it writes it. */
     uint8_t name[STREAM_ID_LEN_MAX];
     struct buf items;
     struct buf known; /* an input's lz4 block of the first items, for reuse; may be empty */
@@ -24,9 +25,9 @@ struct joined {
 
 static enum err begin(struct run_merge *merge, struct disk *disk);
 static enum err merge_hash(struct run_merge *merge, struct disk *disk, uint64_t hash);
-static struct merge_input *find_lone_slice(struct run_merge *merge, uint64_t hash);
+static struct merge_input *find_lone_record(struct run_merge *merge, uint64_t hash);
 static enum err join_hash(struct run_merge *merge, struct disk *disk, uint64_t hash);
-static enum err join(struct run_merge *merge, struct slice slice, size_t *count);
+static enum err join(struct run_merge *merge, struct stream_record record, size_t *count);
 static enum err advance(struct merge_input *input, struct disk *disk);
 
 static uint64_t lowest_hash(const struct run_merge *merge)
@@ -146,18 +147,18 @@ static enum err begin(struct run_merge *merge, struct disk *disk)
 
 static enum err merge_hash(struct run_merge *merge, struct disk *disk, uint64_t hash)
 {
-    struct merge_input *input = find_lone_slice(merge, hash);
+    struct merge_input *input = find_lone_record(merge, hash);
     if (input == NULL)
         return join_hash(merge, disk, hash);
-    run_writer_copy(&merge->writer, (uint32_t)hash, &input->slice);
+    run_writer_copy(&merge->writer, (uint32_t)hash, &input->record);
     const enum err err = advance(input, disk);
     merge->failed = err != ERR_OK ? input : NULL;
     return err;
 }
 
-/* Returns the input whose next slice can be copied, or NULL. A compressed slice is unpacked if
- * compression was switched off. */
-static struct merge_input *find_lone_slice(struct run_merge *merge, uint64_t hash)
+/* Returns the input whose next stream record can be copied, or NULL. A compressed stream record is
+ * unpacked if compression was switched off. */
+static struct merge_input *find_lone_record(struct run_merge *merge, uint64_t hash)
 {
     struct merge_input *lone = NULL;
     for (uint32_t i = 0; i < merge->input_count; i++) {
@@ -168,8 +169,8 @@ static struct merge_input *find_lone_slice(struct run_merge *merge, uint64_t has
         lone = &merge->inputs[i];
     }
     ASSERT(lone != NULL);
-    const bool fits = merge->settings.compresses || !slice_is_compressed(&lone->slice);
-    return lone->run != NULL && slice_is_end(lone->reader.slices) && fits ? lone : NULL;
+    const bool fits = merge->settings.compresses || !stream_record_is_compressed(&lone->record);
+    return lone->run != NULL && stream_record_is_end(lone->reader.records) && fits ? lone : NULL;
 }
 
 static enum err join_hash(struct run_merge *merge, struct disk *disk, uint64_t hash)
@@ -178,46 +179,46 @@ static enum err join_hash(struct run_merge *merge, struct disk *disk, uint64_t h
     enum err err = ERR_OK;
     for (uint32_t i = 0; err == ERR_OK && i < merge->input_count; i++) {
         struct merge_input *input = &merge->inputs[i];
-        while (input->hash == hash && (err = join(merge, input->slice, &count)) == ERR_OK &&
+        while (input->hash == hash && (err = join(merge, input->record, &count)) == ERR_OK &&
                (err = advance(input, disk)) == ERR_OK)
             continue;
         merge->failed = err != ERR_OK ? input : NULL;
     }
     for (size_t i = 0; err == ERR_OK && i < count; i++) {
         struct joined *stream = BUF_ITEMS(struct joined, &merge->streams) + i;
-        stream->slice.name.ptr = stream->name;
-        stream->slice.stored = buf_span(&stream->items);
-        err = run_writer_add(&merge->writer, (uint32_t)hash, stream->slice,
+        stream->record.name.ptr = stream->name;
+        stream->record.stored = buf_span(&stream->items);
+        err = run_writer_add(&merge->writer, (uint32_t)hash, stream->record,
                              buf_span(&stream->known), merge->settings.compresses);
     }
     return err;
 }
 
-/* Joins the slice with what older inputs have of its stream. So far, *count streams have its
- * hash. */
-static enum err join(struct run_merge *merge, struct slice slice, size_t *count)
+/* Joins the stream record with what older inputs have of its stream. So far, *count streams have
+ * its hash. */
+static enum err join(struct run_merge *merge, struct stream_record record, size_t *count)
 {
     size_t i = 0;
     for (const struct joined *at = BUF_ITEMS(struct joined, &merge->streams); i < *count; i++) {
-        if (at[i].slice.partition == slice.partition &&
-            span_equal(span_of(at[i].name, at[i].slice.name.len), slice.name))
+        if (at[i].record.partition == record.partition &&
+            span_equal(span_of(at[i].name, at[i].record.name.len), record.name))
             break;
     }
     if (i == BUF_COUNT(struct joined, &merge->streams))
         buf_append_zeros(&merge->streams, sizeof(struct joined));
     struct joined *stream = BUF_ITEMS(struct joined, &merge->streams) + i;
-    const bool follows = i < *count && stream->slice.next == slice.begin;
-    const bool is_gapless = follows && slice.count == slice.next - slice.begin;
+    const bool follows = i < *count && stream->record.next == record.begin;
+    const bool is_gapless = follows && record.count == record.next - record.begin;
     *count += i == *count;
-    memcpy(stream->name, slice.name.ptr, slice.name.len);
+    memcpy(stream->name, record.name.ptr, record.name.len);
     stream->items.len = is_gapless ? stream->items.len : 0;
     stream->known.len = is_gapless ? stream->known.len : 0;
-    if (stream->items.len == 0 && slice_is_compressed(&slice))
-        buf_append_span(&stream->known, slice.stored);
-    const enum err err = slice_unpack(&slice, &stream->items);
-    slice.count += is_gapless ? stream->slice.count : 0;
-    slice.begin = follows ? stream->slice.begin : slice.begin;
-    stream->slice = slice;
+    if (stream->items.len == 0 && stream_record_is_compressed(&record))
+        buf_append_span(&stream->known, record.stored);
+    const enum err err = stream_record_unpack(&record, &stream->items);
+    record.count += is_gapless ? stream->record.count : 0;
+    record.begin = follows ? stream->record.begin : record.begin;
+    stream->record = record;
     return err;
 }
 
@@ -225,11 +226,11 @@ static enum err advance(struct merge_input *input, struct disk *disk)
 {
     const struct run *run = input->run;
     const uint64_t before = input->hash;
-    enum err err = run != NULL ? run_reader_next(&input->reader, disk, &input->slice)
-                               : sorter_next(&input->sorter, disk, &input->slice);
+    enum err err = run != NULL ? run_reader_next(&input->reader, disk, &input->record)
+                               : sorter_next(&input->sorter, disk, &input->record);
     while (run != NULL && err == ERR_NOTFOUND && input->next_file < run_file_count(run)) {
         run_reader_begin(&input->reader, run_file_at(run, input->next_file++), 0);
-        err = run_reader_next(&input->reader, disk, &input->slice);
+        err = run_reader_next(&input->reader, disk, &input->record);
     }
     if (err != ERR_OK && err != ERR_NOTFOUND)
         return err;

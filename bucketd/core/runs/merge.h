@@ -19,8 +19,8 @@ struct merge_input {
     size_t next_file;
     struct run_reader reader;
     struct sorter sorter;
-    struct slice slice; /* the input's next slice */
-    uint64_t hash;      /* the hash of `slice`, or RUN_HASH_END at the input's end */
+    struct stream_record record; /* the input's next stream record */
+    uint64_t hash;               /* the hash of `record`, or RUN_HASH_END at the input's end */
 };
 
 struct run_merge {

@@ -4,7 +4,7 @@
  * that ends there if that has the stream's hash already, or else the complete run. In that run:
  *   1. the files' ranges of hashes, which are in memory, name the file and its directory page;
  *   2. that page, which is cached, names the slot, or proves that the run lacks the stream;
- *   3. one read fetches the slot, in which the stream's name picks the slice. */
+ *   3. one read fetches the slot, in which the stream's name picks the stream record. */
 #include "bucketd/core/runs/runs.h"
 
 #include <inttypes.h>
@@ -89,8 +89,8 @@ void runs_begin_search(struct runs *runs, struct run_search *search, uint32_t pa
     search->covered = search->left = (uint32_t)end;
 }
 
-/* Unless only the newest slice is wanted (UINT64_MAX), the walk goes on after a read that must wait
- * for the disk, so that all reads share one round trip. */
+/* Unless only the newest stream record is wanted (UINT64_MAX), the walk goes on after a read that
+ * must wait for the disk, so that all reads share one round trip. */
 enum err runs_search(struct runs *runs, struct run_search *search, uint64_t version,
                      const struct run_hit **ret_hit)
 {
@@ -98,7 +98,7 @@ enum err runs_search(struct runs *runs, struct run_search *search, uint64_t vers
     for (size_t i = 0;;) {
         for (; i < BUF_COUNT(struct run_hit, &search->hits); i++) {
             const struct run_hit *hit = BUF_ITEMS(struct run_hit, &search->hits) + i;
-            if (hit->slice.begin > version)
+            if (hit->record.begin > version)
                 continue;
             *ret_hit = hit;
             return waits ? ERR_AGAIN : ERR_OK;
@@ -125,7 +125,7 @@ static enum err look_into(struct runs *runs, struct run_search *search, struct r
     struct disk *disk = &runs->segments->config.pager->disk;
     struct run_hit hit = {.run = run};
     struct run_slot slot = {0};
-    struct span slices = {0};
+    struct span records = {0};
     struct file *handle;
     enum err err = find_slot(runs, file, search->hash, &slot);
     if (err != ERR_OK || slot.len == 0)
@@ -133,14 +133,14 @@ static enum err look_into(struct runs *runs, struct run_search *search, struct r
     err = disk->ops->open(disk, file->path, OPEN_READ, &handle);
     if (err != ERR_OK)
         return err;
-    err = run_file_read_slot(disk, handle, file, slot, &search->slots, &slices);
+    err = run_file_read_slot(disk, handle, file, slot, &search->slots, &records);
     disk->ops->close(disk, handle);
     if (err != ERR_OK)
         return err;
-    while ((err = slice_read(&slices, &hit.slice)) == ERR_OK) {
-        if (hit.slice.partition == search->partition &&
-            span_equal(hit.slice.name, search->stream)) {
-            hit.stored_at = (size_t)(hit.slice.stored.ptr - search->slots.ptr);
+    while ((err = stream_record_read(&records, &hit.record)) == ERR_OK) {
+        if (hit.record.partition == search->partition &&
+            span_equal(hit.record.name, search->stream)) {
+            hit.stored_at = (size_t)(hit.record.stored.ptr - search->slots.ptr);
             BUF_PUSH(struct run_hit, &search->hits, hit);
             break;
         }
@@ -178,27 +178,27 @@ static enum err find_slot(struct runs *runs, struct run_file *file, uint32_t has
 
 enum err runs_unpack(struct runs *runs, struct run_search *search, const struct run_hit *hit)
 {
-    if (search->unpacked_next == hit->slice.next)
+    if (search->unpacked_next == hit->record.next)
         return ERR_OK;
-    struct slice slice = hit->slice;
-    slice.stored.ptr = search->slots.ptr + hit->stored_at;
+    struct stream_record record = hit->record;
+    record.stored.ptr = search->slots.ptr + hit->stored_at;
     search->items.len = search->offsets.len = search->addresses.len = search->unpacked_next = 0;
-    const enum err err = slice_unpack(&slice, &search->items);
+    const enum err err = stream_record_unpack(&record, &search->items);
     if (err != ERR_OK) {
         runs_on_damage(runs, hit->run, err);
         return ERR_CHANGED;
     }
-    uint32_t *offsets = (void *)buf_extend(&search->offsets, slice.count * sizeof *offsets);
+    uint32_t *offsets = (void *)buf_extend(&search->offsets, record.count * sizeof *offsets);
     struct run_address *addresses =
-        (void *)buf_extend(&search->addresses, slice.count * sizeof *addresses);
-    for (uint32_t i = 0, at = 0; i < slice.count; i++) {
+        (void *)buf_extend(&search->addresses, record.count * sizeof *addresses);
+    for (uint32_t i = 0, at = 0; i < record.count; i++) {
         memcpy(&addresses[i], search->items.ptr + at, sizeof *addresses);
         /* An address begins with 0, and gives an offset in its segment. A copy begins with its
          * length, and gets its offset in `items`. */
         offsets[i] = addresses[i].zero == 0 ? addresses[i].offset : at;
-        at += (uint32_t)slice_item_len(search->items.ptr + at);
+        at += (uint32_t)stream_record_item_len(search->items.ptr + at);
     }
-    search->unpacked_next = slice.next;
+    search->unpacked_next = record.next;
     return ERR_OK;
 }
 
@@ -228,7 +228,7 @@ enum err runs_find_stream(struct runs *runs, uint32_t partition, struct span str
                                     holed);
     if (err == ERR_OK) {
         *ret_i = RUNS_NO_PART;
-        *ret_stream = runs_stream_of(&hit->slice);
+        *ret_stream = runs_stream_of(&hit->record);
     }
     return err;
 }

@@ -20,7 +20,7 @@
  *   policy.c    chooses the next merge
  *   merge.c     writes a file from runs and segments, with sorter.c and writer.c
  *   erase.c     takes erased content out of a file
- *   file.c      reads a file, which format.h and slice.h describe */
+ *   file.c      reads a file, which format.h and stream_record.h describe */
 #pragma once
 
 #include "bucketd/core/index/catalog.h"
@@ -58,10 +58,10 @@ static inline uint64_t run_hash_end(const struct run *run)
 size_t run_find_file(const struct run *run, uint64_t hash);
 void run_add_file(struct run *run, struct run_file *file);
 
-/* A hit is one stream's slice in one run. */
+/* A hit is a stream's record in one run. */
 struct run_hit {
-    struct slice slice; /* The spans are invalid, because the search's buffer may move. */
-    size_t stored_at;   /* The slice's items lie at this offset in the search's slots. */
+    struct stream_record record; /* The spans are invalid, because the search's buffer may move. */
+    size_t stored_at; /* The stream record's items lie at this offset in the search's slots. */
     struct run *run;
 };
 
@@ -77,7 +77,7 @@ struct run_search {
     /* runs_unpack fills the remaining members for one hit. `offsets` (uint32_t) tells where each
      * event is: in its segment, or as a copy in `items`. `addresses` has a struct run_address for
      * each, whose `zero` isn't 0 for a copy. */
-    uint64_t unpacked_next; /* `next` of the unpacked slice, or 0 if there is none */
+    uint64_t unpacked_next; /* `next` of the unpacked stream record, or 0 if there is none */
     struct buf items, offsets, addresses;
 };
 
@@ -170,9 +170,9 @@ void runs_check_invariants(const struct runs *runs);
 /* If may_use is false, the search finds nothing and covers no segment. */
 void runs_begin_search(struct runs *runs, struct run_search *search, uint32_t partition,
                        struct span stream, bool may_use);
-/* Finds the newest slice that begins at or before this version. The hit is valid until the next
- * call. Returns ERR_NOTFOUND, or ERR_AGAIN after it has asked the pager for the pages of all runs
- * that may have it. ERR_CHANGED means that a run is corrupt, so the caller must ask the
+/* Finds the newest stream record that begins at or before this version. The hit is valid until the
+ * next call. Returns ERR_NOTFOUND, or ERR_AGAIN after it has asked the pager for the pages of all
+ * runs that may have it. ERR_CHANGED means that a run is corrupt, so the caller must ask the
  * segments. */
 enum err runs_search(struct runs *runs, struct run_search *search, uint64_t version,
                      const struct run_hit **ret_hit) MUST_CHECK;
@@ -187,10 +187,11 @@ void run_search_release(struct run_search *search);
 #define RUNS_NO_PART UINT32_MAX
 enum err runs_find_stream(struct runs *runs, uint32_t partition, struct span stream,
                           uint32_t *ret_i, struct index_stream *ret_stream, bool *holed) MUST_CHECK;
-static inline struct index_stream runs_stream_of(const struct slice *slice)
+static inline struct index_stream runs_stream_of(const struct stream_record *record)
 {
-    return (struct index_stream){
-        .partition_key = slice->partition_key, .first_version = slice->next, .first = slice->first};
+    return (struct index_stream){.partition_key = record->partition_key,
+                                 .first_version = record->next,
+                                 .first = record->first};
 }
 
 /* Counts a read that has met a stale address in this run. The run is rebuilt once such reads have

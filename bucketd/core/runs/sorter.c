@@ -1,5 +1,6 @@
-/* Makes an item for each of a stream's newest untrimmed events, up to SLICE_ITEMS_MAX, and only
- * addresses unless `copies` is set. The sorter works in batches of bounded memory. For each, it:
+/* Makes an item for each of a stream's newest untrimmed events, up to STREAM_RECORD_ITEMS_MAX, and
+ * only addresses unless `copies` is set. The sorter works in batches of bounded memory. For each,
+ * it:
  *   1. lists the next streams of the segment's index, until their events would fill its memory;
  *   2. sorts those events by their offsets, and copies them in large sequential reads;
  *   3. hands out the streams in the index's order, which is that of their hashes.
@@ -48,7 +49,7 @@ static inline __attribute__((always_inline)) void expect_event(const struct sort
         __builtin_prefetch(sorter->records.ptr + event->at + at);
 }
 
-enum err sorter_next(struct sorter *sorter, struct disk *disk, struct slice *ret_slice)
+enum err sorter_next(struct sorter *sorter, struct disk *disk, struct stream_record *ret_record)
 {
     while (sorter->streams_done == BUF_COUNT(struct sorted_stream, &sorter->streams)) {
         const enum err err = sorter->has_listed_all ? ERR_NOTFOUND : fill(sorter, disk);
@@ -71,15 +72,16 @@ enum err sorter_next(struct sorter *sorter, struct disk *disk, struct slice *ret
     }
     sorter->hash = at->hash;
     sorter->read_bytes += sizeof *at + sorter->items.len;
-    *ret_slice = (struct slice){.partition = at->partition,
-                                .name = span_of(sorter->names.ptr + at->name_at, at->name_len),
-                                .partition_key = at->stream.partition_key,
-                                .first = at->stream.first,
-                                .begin = at->stream.first_version,
-                                .next = at->stream.first_version + at->stream.count,
-                                .count = at->count,
-                                .items_len = (uint32_t)sorter->items.len,
-                                .stored = buf_span(&sorter->items)};
+    *ret_record =
+        (struct stream_record){.partition = at->partition,
+                               .name = span_of(sorter->names.ptr + at->name_at, at->name_len),
+                               .partition_key = at->stream.partition_key,
+                               .first = at->stream.first,
+                               .begin = at->stream.first_version,
+                               .next = at->stream.first_version + at->stream.count,
+                               .count = at->count,
+                               .items_len = (uint32_t)sorter->items.len,
+                               .stored = buf_span(&sorter->items)};
     return ERR_OK;
 }
 
@@ -117,7 +119,7 @@ static enum err fill(struct sorter *sorter, struct disk *disk)
     if (err == ERR_OK) {
         const uint64_t event_bytes = size / max_u64(index_event_count(index), 1);
         err = list_streams(sorter, index,
-                           sorter->copies ? min_u64(event_bytes, SLICE_COPY_BYTES_MAX) : 0);
+                           sorter->copies ? min_u64(event_bytes, STREAM_RECORD_COPY_BYTES_MAX) : 0);
         index_free(index);
     }
     if (err == ERR_OK && sorter->copies && data != NULL)
@@ -159,7 +161,7 @@ static enum err list_stream(struct sorter *sorter, struct index *index,
         .name_at = (uint32_t)sorter->names.len,
         .name_len = cursor->name_len,
         .events_at = (uint32_t)BUF_COUNT(struct sorted_event, &sorter->events),
-        .count = (uint32_t)min_u64(min_u64(stream->count, untrimmed), SLICE_ITEMS_MAX)};
+        .count = (uint32_t)min_u64(min_u64(stream->count, untrimmed), STREAM_RECORD_ITEMS_MAX)};
     BUF_PUSH(struct sorted_stream, &sorter->streams, listed);
     buf_append_span(&sorter->names, stream_cursor_name(cursor));
     for (uint32_t i = stream->count - listed.count; i < stream->count; i++) {
@@ -179,7 +181,7 @@ static enum err copy_events(struct sorter *sorter, struct disk *disk, struct fil
     const size_t count = BUF_COUNT(struct sorted_event, &sorter->events);
     const uint32_t base = wal_salt_base(&sorter->salt);
     uint64_t *order = malloc(count * sizeof *order + 1); /* offset << 32 | index in the events */
-    uint8_t *window = malloc(WINDOW_BYTES + SLICE_COPY_BYTES_MAX);
+    uint8_t *window = malloc(WINDOW_BYTES + STREAM_RECORD_COPY_BYTES_MAX);
     ASSERT(order != NULL && window != NULL);
     for (size_t i = 0; i < count; i++)
         order[i] = (uint64_t)events[i].offset << 32 | i;
@@ -191,7 +193,7 @@ static enum err copy_events(struct sorter *sorter, struct disk *disk, struct fil
         while (end < count && (order[end] >> 32) - from <= WINDOW_BYTES &&
                (order[end] >> 32) - (order[end - 1] >> 32) <= GAP_BYTES_MAX)
             end++;
-        const size_t len = (order[end - 1] >> 32) - from + SLICE_COPY_BYTES_MAX;
+        const size_t len = (order[end - 1] >> 32) - from + STREAM_RECORD_COPY_BYTES_MAX;
         if (disk->ops->pread(disk, data, from, window, len, &got) != ERR_OK)
             got = 0;
         for (; done < end; done++) {
@@ -211,7 +213,7 @@ static void copy_event(struct sorter *sorter, uint32_t base, struct sorted_event
                        struct span bytes)
 {
     const uint64_t len = bytes.len >= WAL_RECORD_BEGIN ? wal_record_len(bytes) : 0;
-    if (len > SLICE_COPY_BYTES_MAX)
+    if (len > STREAM_RECORD_COPY_BYTES_MAX)
         return;
     if (len < sizeof(struct run_address) || len > bytes.len ||
         load_u32(bytes.ptr) != wal_record_crc(base, event->offset, bytes.ptr, len)) {

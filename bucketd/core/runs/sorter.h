@@ -1,11 +1,12 @@
-/* Turns a sealed segment into slices, as an input of a merge into a sorted run. They come in the
- * order of their streams' hashes. The sorter blocks, runs in jobs, and keeps no file open. */
+/* Turns a sealed segment into stream records, as an input of a merge into a sorted run. They come
+ * in the order of their streams' hashes. The sorter blocks, runs in jobs, and keeps no file
+ * open. */
 #pragma once
 
 #include <stdatomic.h>
 
 #include "bucketd/core/env.h"
-#include "bucketd/core/runs/slice.h"
+#include "bucketd/core/runs/stream_record.h"
 
 /* The caller sets the first group of members, and zeroes the rest. */
 struct sorter {
@@ -15,8 +16,8 @@ struct sorter {
     bool copies; /* If this is false, all items are addresses. */
     const atomic_bool *is_cancelled;
 
-    uint64_t hash;       /* the hash of the last slice returned */
-    uint64_t read_bytes; /* the size of all items returned, plus an overhead for each slice */
+    uint64_t hash;       /* the hash of the last stream record returned */
+    uint64_t read_bytes; /* the size of all items returned, plus an overhead for each stream */
     bool met_damage;     /* Some event couldn't be read, and got an address instead of a copy. */
 
     uint32_t edition;  /* the version of the segment's file, for struct run_address */
@@ -25,10 +26,12 @@ struct sorter {
     /* The current batch of streams. */
     struct buf streams, names, events, records;
     size_t streams_done;
-    struct buf items; /* the items of the last slice returned */
+    struct buf items; /* the items of the last stream record returned */
 };
 
-/* The slice is unpacked, and lives until the next call. Returns ERR_NOTFOUND at the segment's end,
- * ERR_CORRUPT if its index can't be read, and ERR_AGAIN if the merge was cancelled. */
-enum err sorter_next(struct sorter *sorter, struct disk *disk, struct slice *ret_slice) MUST_CHECK;
+/* The stream record is unpacked, and lives until the next call. Returns ERR_NOTFOUND at the
+ * segment's end, ERR_CORRUPT if its index can't be read, and ERR_AGAIN if the merge was
+ * cancelled. */
+enum err sorter_next(struct sorter *sorter, struct disk *disk,
+                     struct stream_record *ret_record) MUST_CHECK;
 void sorter_release(struct sorter *sorter);

@@ -9,7 +9,7 @@
 #define SLOTS_MAX (1U << 19)
 
 static void begin_slot(struct run_writer *writer, uint32_t hash);
-static void count_items(struct run_writer *writer, const struct slice *slice);
+static void count_items(struct run_writer *writer, const struct stream_record *record);
 static void end_slot(struct run_writer *writer);
 static void add_directory(struct run_writer *writer, struct buf *first_hashes);
 
@@ -37,30 +37,31 @@ void run_writer_release(struct run_writer *writer)
 }
 
 /* Takes the newest untrimmed items that fit. `known` is reused only if no item was dropped. */
-enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct slice slice,
+enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct stream_record record,
                         struct span known, bool compresses)
 {
-    char block[SLICE_BYTES_MAX];
-    const uint32_t count = slice.count;
+    char block[STREAM_RECORD_BYTES_MAX];
+    const uint32_t count = record.count;
     const size_t slots = slot_count_of(writer);
     if (slots == 0 || BUF_ITEMS(struct run_entry, &writer->entries)[slots - 1].hash != hash)
         begin_slot(writer, hash);
-    /* Once colliding streams have filled SLICE_BYTES_MAX of a slot, further ones get no items. */
-    const bool is_crowded = writer->out.len - writer->slot_at > SLICE_BYTES_MAX;
-    slice_keep(&slice, min_u64(SLICE_ITEMS_MAX, slice.next - slice.first),
-               is_crowded ? 0 : SLICE_BYTES_MAX);
+    /* Once colliding streams have filled STREAM_RECORD_BYTES_MAX of a slot, further ones get no
+     * items. */
+    const bool is_crowded = writer->out.len - writer->slot_at > STREAM_RECORD_BYTES_MAX;
+    stream_record_keep(&record, min_u64(STREAM_RECORD_ITEMS_MAX, record.next - record.first),
+                       is_crowded ? 0 : STREAM_RECORD_BYTES_MAX);
     if (compresses)
-        slice_compress(&slice, slice.count == count ? known : (struct span){0}, block);
-    slice_write(&writer->out, &slice);
-    count_items(writer, &slice);
+        stream_record_compress(&record, record.count == count ? known : (struct span){0}, block);
+    stream_record_write(&writer->out, &record);
+    count_items(writer, &record);
     return writer->out.len - writer->slot_at <= RUN_SLOT_BYTES_MAX ? ERR_OK : ERR_FULL;
 }
 
-void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct slice *slice)
+void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct stream_record *record)
 {
     begin_slot(writer, hash);
-    slice_write(&writer->out, slice);
-    count_items(writer, slice);
+    stream_record_write(&writer->out, record);
+    count_items(writer, record);
 }
 
 /* The directory and a further slot must still fit. */
@@ -118,10 +119,10 @@ static void begin_slot(struct run_writer *writer, uint32_t hash)
     buf_append_zeros(&writer->out, sizeof(uint32_t));
 }
 
-static void count_items(struct run_writer *writer, const struct slice *slice)
+static void count_items(struct run_writer *writer, const struct stream_record *record)
 {
-    writer->header.items += slice->count;
-    writer->header.copied_bytes += writer->header.has_copies ? slice->items_len : 0;
+    writer->header.items += record->count;
+    writer->header.copied_bytes += writer->header.has_copies ? record->items_len : 0;
 }
 
 static void end_slot(struct run_writer *writer)

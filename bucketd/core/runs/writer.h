@@ -1,5 +1,5 @@
-/* Writes one file of a sorted run, in a merge's jobs. The caller adds slices in the order of their
- * hashes. The file gets its name only when all of it is synced.
+/* Writes one file of a sorted run, in a merge's jobs. The caller adds stream records in the order
+ * of their hashes. The file gets its name only when all of it is synced.
  *
  * Errors are those of the disk. */
 #pragma once
@@ -24,13 +24,13 @@ enum err run_writer_open(struct run_writer *writer, struct disk *disk) MUST_CHEC
 /* An unfinished file stays on the disk, until runs_sweep removes it. */
 void run_writer_release(struct run_writer *writer);
 
-/* Adds an unpacked slice. Hashes must not descend. `known` is as for slice_compress. Returns
- * ERR_FULL if too many streams have this hash. */
-enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct slice slice,
+/* Adds an unpacked stream record. Hashes must not descend. `known` is as for
+ * stream_record_compress. Returns ERR_FULL if too many streams have this hash. */
+enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct stream_record record,
                         struct span known, bool compresses) MUST_CHECK;
-/* Adds a slice of another run's file as it is stored, without unpacking it. It must be the only
- * slice of its hash. */
-void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct slice *slice);
+/* Adds a stream record of another run's file as it is stored, without unpacking it. It must be the
+ * only stream record of its hash. */
+void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct stream_record *record);
 /* Tells whether the file should end here, to stay within about file_bytes. Call it between two
  * hashes. */
 bool run_writer_is_full(const struct run_writer *writer, uint64_t file_bytes);

@@ -51,7 +51,7 @@ void fetcher_release(struct fetcher *fetcher)
 {
     cursor_release(&fetcher->cursor);
     buf_release(&fetcher->scratch);
-    run_search_release(&fetcher->slices);
+    run_search_release(&fetcher->records);
 }
 
 /* Step 1, the usual case. Returns false if the bytes don't hold the whole record. */

@@ -23,8 +23,8 @@ struct fetcher {
 
     uint32_t record_len; /* the stored size of the last event */
     struct page_cursor cursor;
-    struct buf scratch;       /* decompressed data */
-    struct run_search slices; /* the sorted runs' records for a stream's source */
+    struct buf scratch;        /* decompressed data */
+    struct run_search records; /* the sorted runs' records for a stream's source */
 };
 
 /* Frees the memory beyond `keep` bytes in each buffer. */

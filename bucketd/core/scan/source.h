@@ -87,7 +87,7 @@ struct source_cursor {
     bool is_addressed; /* The cursor has one event from skip_to_event, and nothing else. */
     /* The remaining fields are for streams. */
     uint64_t covered_versions; /* Sorted runs cover the versions below this; 0: unknown. */
-    const uint32_t *offsets;   /* the part's offsets if they come from a run's slice; else NULL */
+    const uint32_t *offsets;   /* the part's offsets if they come from a run; else NULL */
     const uint8_t *copies;     /* the bytes that `offsets` point into; NULL: the part's file */
     bool is_indexed;           /* The part was found by the index of a segment that a run covers. */
     unsigned later_count;      /* `later` has this many newer parts, the newest one first. */

@@ -1,12 +1,13 @@
 /* Finds a stream's events. Each part's index lists the stream's offsets in it, and the sorted runs,
- * which cover the older segments, have slices of the stream.
+ * which cover the older segments, have records of it.
  *
  * To find a version:
- * 1. Find the stream's newest part, or else its newest slice. Only that tells the stream's
+ * 1. Find the stream's newest part, or else its newest stream record. Only that tells the stream's
  *    partition key, its last version, and where it is trimmed.
  * 2. Walk back through the segments that no run covers. The parts on the way are remembered, so
  *    that a forward scan returns through them without searching again.
- * 3. Below those segments, take the slice's item. If there is none, search the run's segments.
+ * 3. Below those segments, take the stream record's item. If there is none, search the run's
+ *    segments.
  *
  * Runs are derived data. If one fails, or an item leads to another event, the source sets
  * avoids_runs, and starts over with the indexes alone. Versions have no gaps, so a version that is
@@ -50,7 +51,7 @@ static enum err find_in(struct scans *scans, struct source *source,
 static enum err find_version(struct scans *scans, struct fetcher *fetcher, struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
-    struct run_search *search = &fetcher->slices;
+    struct run_search *search = &fetcher->records;
     enum err err = find_part(scans, search, source);
     if (err == ERR_CHANGED || (err != ERR_AGAIN && search->covered > 0 && scans->segments->holed)) {
         source->avoids_runs = true;
@@ -98,7 +99,7 @@ static enum err find_newest(struct scans *scans, struct run_search *search, stru
     enum err err = segments_find_stream_from(scans->segments, search->covered, source->partition,
                                              source->stream, scans->segments->count, &cursor->i,
                                              &cursor->stream, &holed);
-    /* A load of the whole stream requests its slices in the same round trip. */
+    /* A load of the whole stream requests its stream records in the same round trip. */
     if (err == ERR_AGAIN && source->at == 0 && runs_search(scans->runs, search, 0, &hit) != ERR_OK)
         return err;
     if (err == ERR_NOTFOUND && search->covered > 0)
@@ -135,7 +136,7 @@ static enum err find_newest_in_runs(struct scans *scans, struct run_search *sear
     if (err != ERR_OK && (err != ERR_NOTFOUND || search->hits.len == 0))
         return err;
     cursor->i = search->covered - 1;
-    cursor->stream = runs_stream_of(&BUF_ITEMS(struct run_hit, &search->hits)->slice);
+    cursor->stream = runs_stream_of(&BUF_ITEMS(struct run_hit, &search->hits)->record);
     cursor->covered_versions = cursor->stream.first_version;
     return ERR_OK;
 }
@@ -200,7 +201,7 @@ static enum err step_to_earlier(struct scans *scans, struct run_search *search,
         }
     } else {
         err = runs_search(scans->runs, search, UINT64_MAX, &hit);
-        cursor->covered_versions = err == ERR_OK ? hit->slice.next : 0;
+        cursor->covered_versions = err == ERR_OK ? hit->record.next : 0;
         if (err == ERR_NOTFOUND || (err == ERR_OK && source->at >= cursor->covered_versions))
             err = find_in(scans, source,
                           &(struct version_range){search->covered, here.i, cursor->covered_versions,
@@ -215,18 +216,19 @@ static enum err step_to_earlier(struct scans *scans, struct run_search *search,
     return ERR_OK;
 }
 
-/* Step 3. The slice has an item for the version, or bounds the segments and versions to search. */
+/* Step 3. The stream record has an item for the version, or bounds the segments and versions to
+ * search. */
 static enum err find_covered(struct scans *scans, struct run_search *search, struct source *source)
 {
     const struct source_cursor *cursor = &source->cursor;
     const struct run_hit *hit = NULL;
     const enum err err = runs_search(scans->runs, search, source->at, &hit);
-    if (err != ERR_OK || source->at >= hit->slice.next)
+    if (err != ERR_OK || source->at >= hit->record.next)
         return err == ERR_AGAIN ? err : ERR_CHANGED;
-    if (source->at >= hit->slice.next - hit->slice.count)
+    if (source->at >= hit->record.next - hit->record.count)
         return take_items(scans, search, hit, source);
     struct version_range range = {(uint32_t)hit->run->from, (uint32_t)hit->run->to,
-                                  hit->slice.begin, hit->slice.next};
+                                  hit->record.begin, hit->record.next};
     /* If the cursor has just left a segment of this run, that narrows the search. */
     const struct index_stream *left = &cursor->stream;
     const bool is_inside = cursor->is_indexed && cursor->i >= range.from && cursor->i < range.below;
@@ -255,7 +257,7 @@ static enum err take_items(struct scans *scans, struct run_search *search,
                            const struct run_hit *hit, struct source *source)
 {
     struct source_cursor *cursor = &source->cursor;
-    const uint64_t oldest = hit->slice.next - hit->slice.count;
+    const uint64_t oldest = hit->record.next - hit->record.count;
     enum err err = runs_unpack(scans->runs, search, hit);
     if (err != ERR_OK)
         return err;
@@ -263,7 +265,7 @@ static enum err take_items(struct scans *scans, struct run_search *search,
     const struct run_address *item = all + (source->at - oldest), *from = item, *to = item + 1;
     while (from > all && are_alike(item, from - 1))
         from--;
-    while (to < all + hit->slice.count && are_alike(item, to))
+    while (to < all + hit->record.count && are_alike(item, to))
         to++;
     const bool is_copy = item->zero != 0;
     uint64_t edition = 0;
@@ -277,7 +279,7 @@ static enum err take_items(struct scans *scans, struct run_search *search,
     if (!is_copy && (err != ERR_OK || (uint32_t)edition != item->edition)) {
         runs_on_void_address(scans->runs, hit->run);
         return find_in(scans, source,
-                       &(struct version_range){cursor->i, cursor->i + 1, 0, hit->slice.next});
+                       &(struct version_range){cursor->i, cursor->i + 1, 0, hit->record.next});
     }
     cursor->stream.first_version = oldest + (uint64_t)(from - all);
     cursor->stream.count = (uint32_t)(to - from);
@@ -305,7 +307,7 @@ static enum err seek(struct scans *scans, struct fetcher *fetcher, struct source
     return listed_seek(scans, &listing, fetcher, source, count);
 }
 
-/* If a slice's item doesn't lead to the event, the segments' indexes decide. */
+/* If a stream record's item doesn't lead to the event, the segments' indexes decide. */
 static enum err read_event(struct scans *scans, struct fetcher *fetcher, struct source *source,
                            struct event_view *ret_event)
 {

@@ -1,6 +1,6 @@
-/* Tests a *purge*: an erasure in a corrupt segment of a single node, which has no replica to repair
- * it from. All that could be read before still can, and no version is assigned twice. The erased
- * content is gone, or else the erasure waits and the file stays as it is.
+/* Tests an erasure in a corrupt segment of a single node, which has no replica to repair it from.
+ * All that could be read before still can, and no version is assigned twice. The erased content is
+ * gone, or else the erasure waits and the file stays as it is.
  *
  * Most tests store 30 events of 600 bytes, with the ids 0 to 29, in the streams a, b and c by
  * turns. They erase three, corrupt the first segment, and let check_round run a pass of compaction.
@@ -10,9 +10,10 @@
  *
  * An erasure hides an event at once, and compaction removes its content within WITHIN_NS.
  * delete_in(run, stream, DELETION_EVENTS, version) asks for one. A segment has a header, batches of
- * records with a header each, and a footer. A purge copies corrupt bytes unchanged, and overwrites
- * them only where the old index says that they are an erased event's. Without an index, it gives up
- * if corrupt bytes may hold content. New files are written in repair/, and staged as *.purged. */
+ * records with a header each, and a footer. Compaction copies corrupt bytes unchanged, and
+ * overwrites them only where the old index says that they are an erased event's. Without an index,
+ * it gives up if corrupt bytes may hold content. New files are written in repair/, and staged as
+ * *.purged. */
 #include "bucketd/core/index/terms.h"
 #include "bucketd/core/log/segment.h"
 #include "tests/unit/bucketd/deletion_run.h"
@@ -244,11 +245,11 @@ END_TEST
 START_TEST(damage_in_the_header)
 {
     struct bucket_run *run = closed_with_erasures();
-    struct log_count purges = {.text = "segment.purged"};
-    log_count_begin(run, &purges);
+    struct log_count rewrites = {.text = "segment.purged"};
+    log_count_begin(run, &rewrites);
     damage(run, 20, 1);
     ck_assert(check_round(run, _i == 0));
-    ck_assert(_i == 1 || purges.lines == 0); /* the new file is intact */
+    ck_assert(_i == 1 || rewrites.lines == 0); /* the new file is intact */
 }
 END_TEST
 
@@ -262,7 +263,7 @@ START_TEST(a_file_that_is_cut_off)
 }
 END_TEST
 
-/* The index of the first purge is the only one that knows the corrupt event. */
+/* The index of the first compaction is the only one that knows the corrupt event. */
 START_TEST(a_corrupt_event_is_erased_later)
 {
     struct bucket_run *run = closed_with_erasures();
@@ -325,7 +326,7 @@ START_TEST(the_file_stays_while_there_is_no_room_for_its_index)
 END_TEST
 
 /* The seed chooses what survives of the unsynced writes: nothing, all, or a random part. */
-START_TEST(a_power_cut_at_each_operation_of_a_purge)
+START_TEST(a_power_cut_at_each_operation_of_a_compaction)
 {
     bool finished = false;
     for (uint64_t operation = 1; !finished; operation += _i == 0 ? 1 : test_stride()) {
@@ -449,12 +450,12 @@ static struct segment_footer footer_of(struct bucket_run *run)
 
 /* The footer counts the `emptied` events, and keeps the log's hash chain. Removing segments/erased,
  * the record of compaction's progress, causes a third round, which finds nothing left to erase. */
-START_TEST(a_purge_adds_no_corruption_of_its_own)
+START_TEST(a_compaction_adds_no_corruption_of_its_own)
 {
     struct bucket_run *run = closed_with_erasures();
-    struct log_count purges = {.text = "segment.purged"};
+    struct log_count rewrites = {.text = "segment.purged"};
     const uint64_t chain = scan_file(run).last_chain;
-    log_count_begin(run, &purges);
+    log_count_begin(run, &rewrites);
     flip_payload(run, 0, 4);
     bucket_run_open(run);
     let_pass(run, WITHIN_NS);
@@ -463,20 +464,20 @@ START_TEST(a_purge_adds_no_corruption_of_its_own)
     let_pass(run, WITHIN_NS);
     ck_assert_uint_eq(footer_of(run).emptied, 3);
     ck_assert_uint_eq(footer_of(run).last_chain, chain);
-    ck_assert_uint_eq(purges.lines, 2);
+    ck_assert_uint_eq(rewrites.lines, 2);
     ck_assert_uint_eq(scan_file(run).problems, 1);
 
     ck_assert_int_eq(run->mem->disk.ops->unlink(&run->mem->disk, "segments/erased"), ERR_OK);
     restart(run);
     let_pass(run, WITHIN_NS);
     check_gone(run);
-    ck_assert_uint_eq(purges.lines, 2);
+    ck_assert_uint_eq(rewrites.lines, 2);
     bucket_run_free(run);
 }
 END_TEST
 
-/* Only the index of the purged segment knows of the trim. */
-START_TEST(a_purged_segment_keeps_its_trims)
+/* Only the index of the compacted segment knows of the trim. */
+START_TEST(a_compacted_segment_keeps_its_trims)
 {
     struct bucket_run *run = open_run("");
     for (unsigned i = 0; i < 3; i++)
@@ -545,7 +546,7 @@ END_TEST
 /* Most loops run with the segment's index files, and without them. */
 int main(void)
 {
-    TCase *tcase = tcase_create("purge");
+    TCase *tcase = tcase_create("corrupt_compaction");
     tcase_set_timeout(tcase, 120);
     SLOW(tcase_add_loop_test(tcase, damage_in_a_batch_header_or_an_event, 0, 2));
     tcase_add_loop_test(tcase, damage_across_several_batches, 0, 2);
@@ -555,10 +556,10 @@ int main(void)
     tcase_add_test(tcase, a_corrupt_event_is_erased_later);
     tcase_add_loop_test(tcase, the_version_of_a_corrupt_last_event_is_not_given_again, 0, 2);
     tcase_add_test(tcase, the_file_stays_while_there_is_no_room_for_its_index);
-    SLOW(tcase_add_loop_test(tcase, a_power_cut_at_each_operation_of_a_purge, 0, 2));
+    SLOW(tcase_add_loop_test(tcase, a_power_cut_at_each_operation_of_a_compaction, 0, 2));
     SLOW(tcase_add_test(tcase, only_erased_events_lose_their_terms_whenever_the_power_is_cut));
-    tcase_add_test(tcase, a_purge_adds_no_corruption_of_its_own);
-    tcase_add_test(tcase, a_purged_segment_keeps_its_trims);
+    tcase_add_test(tcase, a_compaction_adds_no_corruption_of_its_own);
+    tcase_add_test(tcase, a_compacted_segment_keeps_its_trims);
     tcase_add_test(tcase, trims_alone_leave_a_corrupt_file_as_it_is);
     tcase_add_loop_test(tcase, a_corrupt_batch_header_holds_up_no_erasure, 0, 2);
     tcase_add_test(tcase, only_erased_events_lose_their_terms);

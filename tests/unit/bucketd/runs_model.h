@@ -12,7 +12,7 @@
 #define MODEL_STREAMS  24U
 #define MODEL_VERSIONS 1024U
 #define SMALL_BYTES    100U
-#define LARGE_BYTES    (SLICE_COPY_BYTES_MAX + 1)
+#define LARGE_BYTES    (STREAM_RECORD_COPY_BYTES_MAX + 1)
 /* Merges and compactions are over after this time. */
 #define QUIET_NS (2 * WITHIN_NS)
 

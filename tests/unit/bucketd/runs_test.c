@@ -1,7 +1,7 @@
 /* Tests sorted runs in one bucket: what readers get, what loading a stream costs, and how runs
  * follow merges, deletions and settings. Runs are derived copies of sealed segments, merged as in
- * an LSM tree. A stream's record in a run is a *slice*, which has its events or, depending on
- * run_content, only their addresses.
+ * an LSM tree. A stream's record in a run has its events or, depending on run_content, only their
+ * addresses.
  *
  * model_fill appends to 24 streams until the log has so many segments, and model_check compares all
  * streams with a model. Merges and compactions are over after QUIET_NS, which model_check_merged
@@ -17,7 +17,7 @@
 
 static void do_anything(struct model *model, struct prng *prng)
 {
-    /* A few streams get far more events than a slice holds. */
+    /* A few streams get far more events than a stream record holds. */
     const uint32_t i = (uint32_t)prng_below(prng, prng_chance(prng, 700000) ? 2 : MODEL_STREAMS);
     const struct model_stream *stream = &model->streams[i];
     const uint64_t what = prng_below(prng, 1000), version = prng_below(prng, stream->next + 1);
@@ -56,7 +56,7 @@ START_TEST(readers_get_what_was_stored_whatever_runs_there_are)
 }
 END_TEST
 
-/* The load takes one background read for the runs' directories, and one for the slices. */
+/* The load takes one background read for the runs' directories, and one for the stream records. */
 START_TEST(a_cold_load_reads_no_covered_segment)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
@@ -199,7 +199,7 @@ START_TEST(streams_of_one_hash_stay_apart)
 }
 END_TEST
 
-START_TEST(an_erasure_rewrites_only_its_slices)
+START_TEST(an_erasure_rewrites_only_its_records)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
     model_fill(model, 9);
@@ -227,19 +227,19 @@ static void fill_others(struct model *model, uint64_t segments)
     let_pass(model->run, QUIET_NS);
 }
 
-/* Returns stream 0's slice in the oldest run. Its spans aren't valid. */
-static struct slice first_slice(struct model *model, const struct run_file **ret_file)
+/* Returns stream 0's record in the oldest run. Its spans aren't valid. */
+static struct stream_record first_record(struct model *model, const struct run_file **ret_file)
 {
     struct run_reader reader = {0};
-    struct slice slice;
+    struct stream_record record;
     const struct run *run = runs_of(model)->list;
     const uint32_t hash = run_hash(&runs_of(model)->segments->salt, 0, span_str("s0"));
     *ret_file = run_file_at(run, run_find_file(run, hash));
     run_reader_begin(&reader, *ret_file, hash);
-    ck_assert_int_eq(run_reader_next(&reader, &model->run->mem->disk, &slice), ERR_OK);
-    ck_assert(span_equal(slice.name, span_str("s0")));
+    ck_assert_int_eq(run_reader_next(&reader, &model->run->mem->disk, &record), ERR_OK);
+    ck_assert(span_equal(record.name, span_str("s0")));
     run_reader_release(&reader);
-    return slice;
+    return record;
 }
 
 /* Stream 0 lies only in the first run. A merge that compressed it again would notice that
@@ -254,12 +254,12 @@ START_TEST(a_stream_that_one_input_has_is_copied_as_it_is)
     for (unsigned i = 0; i < 8; i++)
         model_append(model, 0, 600);
     fill_others(model, 3);
-    const struct slice before = first_slice(model, &file);
-    ck_assert(before.count == 8 && slice_is_compressed(&before) == compressed);
+    const struct stream_record before = first_record(model, &file);
+    ck_assert(before.count == 8 && stream_record_is_compressed(&before) == compressed);
     model->run->config.compression = compresses;
     restart(model->run);
     fill_others(model, 5);
-    const struct slice after = first_slice(model, &file);
+    const struct stream_record after = first_record(model, &file);
     ck_assert(file->header.id.to == 4 && after.count == 8);
     ck_assert_uint_eq(after.stored.len, compresses ? before.stored.len : before.items_len);
     model_check(model);
@@ -277,7 +277,7 @@ START_TEST(a_copy_takes_along_neither_corruption_nor_erased_content)
     for (unsigned i = 0; i < 8; i++)
         model_append(model, 0, 600);
     fill_others(model, 3);
-    (void)first_slice(model, &file);
+    (void)first_record(model, &file);
     const struct span mark = mark_of(model->streams[0].ids[3], text);
     const struct buf *bytes = mem_disk_bytes(model->run->mem, file->path);
     if (_i == 0)
@@ -286,7 +286,7 @@ START_TEST(a_copy_takes_along_neither_corruption_nor_erased_content)
         model_erase(model, 0, 3);
     let_pass(model->run, QUIET_NS);
     fill_others(model, 7);
-    ck_assert_uint_eq(first_slice(model, &file).count, 8);
+    ck_assert_uint_eq(first_record(model, &file).count, 8);
     ck_assert_uint_ge(file->header.id.to, 4);
     ck_assert_uint_eq(stats_of(model->run).runs_damaged, _i == 0);
     ck_assert(is_in_runs(model, 0, 3) == (_i == 0));
@@ -311,32 +311,32 @@ static void add_random_item(struct buf *items, struct prng *prng)
     store_u32(items->ptr + begin, (uint32_t)(items->len - begin));
 }
 
-/* slice_compress may reuse the compressed block of a slice's first items (`known`), and compress
- * only the new ones. That must cost at most 5 % more bytes than compressing afresh. */
+/* stream_record_compress may reuse the compressed block of a stream record's first items (`known`),
+ * and compress only the new ones. That must cost at most 5 % more bytes than compressing afresh. */
 START_TEST(a_block_that_grows_unpacks_to_its_items_and_stays_small)
 {
     struct prng prng = {.state = 1};
     struct buf items = {0}, known = {0}, unpacked = {0};
     uint64_t grown_bytes = 0, fresh_bytes = 0, grown = 0;
-    char block[SLICE_BYTES_MAX];
+    char block[STREAM_RECORD_BYTES_MAX];
     for (unsigned round = 0; round < 200; round++) {
         items.len = known.len = 0;
-        for (uint32_t count = 0; items.len < SLICE_BYTES_MAX / 4;) {
+        for (uint32_t count = 0; items.len < STREAM_RECORD_BYTES_MAX / 4;) {
             for (uint64_t more = prng_below(&prng, 4); more > 0; more--, count++)
                 add_random_item(&items, &prng);
-            struct slice fresh = {
+            struct stream_record fresh = {
                 .count = count, .items_len = (uint32_t)items.len, .stored = buf_span(&items)};
-            struct slice slice = fresh;
-            slice_compress(&fresh, (struct span){0}, block);
-            slice_compress(&slice, buf_span(&known), block);
+            struct stream_record record = fresh;
+            stream_record_compress(&fresh, (struct span){0}, block);
+            stream_record_compress(&record, buf_span(&known), block);
             fresh_bytes += fresh.stored.len;
-            grown_bytes += slice.stored.len;
+            grown_bytes += record.stored.len;
             grown += known.len > 0;
             known.len = unpacked.len = 0;
-            if (slice_is_compressed(&slice))
-                buf_append_span(&known, slice.stored);
-            ck_assert(slice_unpack(&slice, &unpacked) == ERR_OK &&
-                      span_equal(slice.stored, buf_span(&items)));
+            if (stream_record_is_compressed(&record))
+                buf_append_span(&known, record.stored);
+            ck_assert(stream_record_unpack(&record, &unpacked) == ERR_OK &&
+                      span_equal(record.stored, buf_span(&items)));
         }
     }
     ck_assert_uint_gt(grown, 2000);
@@ -392,7 +392,7 @@ START_TEST(addresses_that_compaction_has_moved_are_renewed_when_that_pays)
 }
 END_TEST
 
-/* A run's file has a directory from hashes to slices, whose pages the index cache holds.
+/* A run's file has a directory from hashes to stream records, whose pages the index cache holds.
  * `pinned_bytes` is the part of the cache that can't be evicted. */
 START_TEST(directories_stay_within_the_index_cache)
 {
@@ -422,7 +422,7 @@ int main(void)
     tcase_add_test(tcase, runs_of_other_content_are_replaced);
     tcase_add_test(tcase, a_sweep_leaves_the_files_of_others);
     tcase_add_test(tcase, streams_of_one_hash_stay_apart);
-    tcase_add_test(tcase, an_erasure_rewrites_only_its_slices);
+    tcase_add_test(tcase, an_erasure_rewrites_only_its_records);
     tcase_add_test(tcase, runs_shrink_with_the_log);
     tcase_add_test(tcase, addresses_that_compaction_has_moved_are_renewed_when_that_pays);
     tcase_add_test(tcase, directories_stay_within_the_index_cache);

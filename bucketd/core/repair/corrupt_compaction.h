@@ -1,4 +1,4 @@
-/* A purge takes erased content out of a damaged segment that no other replica can repair.
+/* This compaction takes erased content out of a damaged segment that no other replica can repair.
  *
  * The file is copied batch by batch. Whole records are copied or emptied, and the damaged bytes
  * between them are copied unchanged. All that could be read can therefore still be read, and the
@@ -11,16 +11,16 @@
 #include "bucketd/core/repair/kept.h"
 #include "bucketd/core/repair/rewrite.h"
 
-enum purge_pass {
-    PURGE_LOCATES,  /* finds the damaged stretches */
-    PURGE_LOOKS,    /* checks whether any content must go */
-    PURGE_WRITES,   /* writes the new file */
-    PURGE_WRITTEN,  /* The new file is complete and synced. */
-    PURGE_NEEDLESS, /* Nothing must go, so the old file stays. */
+enum corrupt_pass {
+    CORRUPT_LOCATES,  /* finds the damaged stretches */
+    CORRUPT_LOOKS,    /* checks whether any content must go */
+    CORRUPT_WRITES,   /* writes the new file */
+    CORRUPT_WRITTEN,  /* The new file is complete and synced. */
+    CORRUPT_NEEDLESS, /* Nothing must go, so the old file stays. */
 };
 
 /* The caller keeps owning everything that the task points at. */
-struct purge_task {
+struct corrupt_compaction_task {
     const struct wal_config *config;
     const struct rewrite_start *start;
     const struct erasures *plan;
@@ -30,14 +30,14 @@ struct purge_task {
     bool indexed; /* the segment has index files */
 };
 
-struct purge;
+struct corrupt_compaction;
 
 /* All three functions run in jobs. */
-enum err purge_open(const struct purge_task *task, struct disk *disk,
-                    struct purge **ret_purge) MUST_CHECK;
+enum err corrupt_compaction_open(const struct corrupt_compaction_task *task, struct disk *disk,
+                                 struct corrupt_compaction **ret_corrupt) MUST_CHECK;
 /* Works on the next few megabytes, and returns the pass and the bytes read and written. Returns
  * ERR_CORRUPT if the index is needed but missing, is damaged too, or isn't that of this file. */
-enum err purge_piece(struct purge *purge, enum purge_pass *ret_pass,
-                     uint64_t *ret_bytes) MUST_CHECK;
+enum err corrupt_compaction_piece(struct corrupt_compaction *compaction,
+                                  enum corrupt_pass *ret_pass, uint64_t *ret_bytes) MUST_CHECK;
 /* Accepts NULL. */
-void purge_free(struct purge *purge);
+void corrupt_compaction_free(struct corrupt_compaction *compaction);

@@ -1,12 +1,13 @@
 /* Encodes and decodes a stream's record in a sorted run.
  *
- * slice_read checks every field against the limits of format.h, and slice_unpack checks that the
- * items fill their length exactly. Other code may therefore walk an unpacked slice without bounds.
+ * stream_record_read checks every field against the limits of format.h, and stream_record_unpack
+ * checks that the items fill their length exactly. Other code may therefore walk an unpacked stream
+ * record without bounds.
  *
- * A merge usually appends items to a slice that was compressed before. slice_compress then keeps
- * the old lz4 sequences, and compresses only the rest, so that a merge's work follows the new
- * bytes. */
-#include "bucketd/core/runs/slice.h"
+ * A merge usually appends items to a stream record that was compressed before.
+ * stream_record_compress then keeps the old lz4 sequences, and compresses only the rest, so that a
+ * merge's work follows the new bytes. */
+#include "bucketd/core/runs/stream_record.h"
 
 #include <lz4.h>
 
@@ -32,72 +33,74 @@ static bool are_whole(struct span items, uint32_t count);
 static struct lz4_prefix prefix_of(struct span block);
 static int take_length(const uint8_t **at, int length);
 
-enum err slice_read(struct span *slot, struct slice *ret_slice)
+enum err stream_record_read(struct span *slot, struct stream_record *ret_record)
 {
-    if (slice_is_end(*slot))
+    if (stream_record_is_end(*slot))
         return ERR_NOTFOUND;
     struct varint_reader at = {.at = slot->ptr + 1, .end = slot->ptr + slot->len};
-    struct slice slice = {.name = span_of(varint_take_bytes(&at, slot->ptr[0]), slot->ptr[0])};
+    struct stream_record record = {.name =
+                                       span_of(varint_take_bytes(&at, slot->ptr[0]), slot->ptr[0])};
     const uint64_t flagged = varint_take(&at);
-    slice.first = varint_take(&at);
-    slice.begin = varint_take(&at);
+    record.first = varint_take(&at);
+    record.begin = varint_take(&at);
     const uint64_t versions = varint_take(&at), count = varint_take(&at);
     const uint64_t items_len = varint_take(&at), stored_len = varint_take(&at);
     const size_t key_len = flagged % 2 * sizeof(struct uuid);
     const uint8_t *key = varint_take_bytes(&at, key_len);
-    slice.stored = span_of(varint_take_bytes(&at, stored_len), stored_len);
-    slice.next = slice.begin + versions;
-    if (at.bad || slice.name.len > STREAM_ID_LEN_MAX || flagged / 2 > UINT16_MAX ||
-        slice.next < max_u64(max_u64(slice.begin, slice.first), 1) ||
-        count > min_u64(versions, SLICE_ITEMS_MAX) || items_len > SLICE_BYTES_MAX ||
+    record.stored = span_of(varint_take_bytes(&at, stored_len), stored_len);
+    record.next = record.begin + versions;
+    if (at.bad || record.name.len > STREAM_ID_LEN_MAX || flagged / 2 > UINT16_MAX ||
+        record.next < max_u64(max_u64(record.begin, record.first), 1) ||
+        count > min_u64(versions, STREAM_RECORD_ITEMS_MAX) || items_len > STREAM_RECORD_BYTES_MAX ||
         stored_len > items_len)
         return ERR_CORRUPT;
-    memcpy(&slice.partition_key, key, key_len);
-    slice.partition = (uint32_t)(flagged / 2);
-    slice.count = (uint32_t)count;
-    slice.items_len = (uint32_t)items_len;
+    memcpy(&record.partition_key, key, key_len);
+    record.partition = (uint32_t)(flagged / 2);
+    record.count = (uint32_t)count;
+    record.items_len = (uint32_t)items_len;
     *slot = span_of(at.at, (size_t)(at.end - at.at));
-    *ret_slice = slice;
+    *ret_record = record;
     return ERR_OK;
 }
 
-enum err slice_unpack(struct slice *slice, struct buf *out)
+enum err stream_record_unpack(struct stream_record *record, struct buf *out)
 {
-    const struct span stored = slice->stored;
-    const int len = (int)slice->items_len;
-    uint8_t *to = buf_reserve(out, slice->items_len + 1); /* Even no items need a valid pointer. */
-    if (slice_is_compressed(slice)) {
+    const struct span stored = record->stored;
+    const int len = (int)record->items_len;
+    uint8_t *to = buf_reserve(out, record->items_len + 1); /* Even no items need a valid pointer. */
+    if (stream_record_is_compressed(record)) {
         if (LZ4_decompress_safe((const char *)stored.ptr, (char *)to, (int)stored.len, len) != len)
             return ERR_CORRUPT;
     } else if (len > 0) {
         memcpy(to, stored.ptr, stored.len);
     }
-    if (!are_whole(span_of(to, slice->items_len), slice->count))
+    if (!are_whole(span_of(to, record->items_len), record->count))
         return ERR_CORRUPT;
-    out->len += slice->items_len;
-    slice->stored = span_of(to, slice->items_len);
+    out->len += record->items_len;
+    record->stored = span_of(to, record->items_len);
     return ERR_OK;
 }
 
-void slice_keep(struct slice *slice, uint64_t count, size_t bytes)
+void stream_record_keep(struct stream_record *record, uint64_t count, size_t bytes)
 {
-    struct span *items = &slice->stored;
-    for (; slice->count > count || items->len > bytes; slice->count--) {
-        const size_t len = slice_item_len(items->ptr);
+    struct span *items = &record->stored;
+    for (; record->count > count || items->len > bytes; record->count--) {
+        const size_t len = stream_record_item_len(items->ptr);
         *items = span_of(items->ptr + len, items->len - len);
     }
-    slice->items_len = (uint32_t)items->len;
+    record->items_len = (uint32_t)items->len;
 }
 
 /* A match refers to earlier bytes by their distance, so the known sequences stay valid. The rest is
  * compressed with their bytes as its dictionary, and its sequences follow them. */
-void slice_compress(struct slice *slice, struct span known, char block[static SLICE_BYTES_MAX])
+void stream_record_compress(struct stream_record *record, struct span known,
+                            char block[static STREAM_RECORD_BYTES_MAX])
 {
-    ASSERT(!slice_is_compressed(slice) && slice->items_len <= SLICE_BYTES_MAX);
-    if (slice->count < COMPRESSED_ITEMS_MIN || slice->items_len < COMPRESSED_BYTES_MIN)
+    ASSERT(!stream_record_is_compressed(record) && record->items_len <= STREAM_RECORD_BYTES_MAX);
+    if (record->count < COMPRESSED_ITEMS_MIN || record->items_len < COMPRESSED_BYTES_MIN)
         return;
-    const char *items = (const char *)slice->stored.ptr;
-    const int len = (int)slice->items_len, len_max = len - (len / (int)COMPRESSED_GAIN_PART);
+    const char *items = (const char *)record->stored.ptr;
+    const int len = (int)record->items_len, len_max = len - (len / (int)COMPRESSED_GAIN_PART);
     const struct lz4_prefix kept = known.len > 0 ? prefix_of(known) : (struct lz4_prefix){0};
     int added = 0;
     if (kept.stored_len == 0) {
@@ -111,28 +114,28 @@ void slice_compress(struct slice *slice, struct span known, char block[static SL
                                            len - kept.plain_len, len_max - kept.stored_len, 1);
     }
     if (added > 0)
-        slice->stored = span_of(block, (size_t)kept.stored_len + (size_t)added);
+        record->stored = span_of(block, (size_t)kept.stored_len + (size_t)added);
 }
 
 /* A nil partition key, which stands for the one that follows from the stream's name, isn't stored.
  * The lowest bit of the first number tells that. */
-void slice_write(struct buf *out, const struct slice *slice)
+void stream_record_write(struct buf *out, const struct stream_record *record)
 {
-    const bool has_key = !uuid_is_nil(&slice->partition_key);
-    const struct span stored = slice->stored;
-    const uint64_t numbers[] = {2ULL * slice->partition + has_key,
-                                slice->first,
-                                slice->begin,
-                                slice->next - slice->begin,
-                                slice->count,
-                                slice->items_len,
+    const bool has_key = !uuid_is_nil(&record->partition_key);
+    const struct span stored = record->stored;
+    const uint64_t numbers[] = {2ULL * record->partition + has_key,
+                                record->first,
+                                record->begin,
+                                record->next - record->begin,
+                                record->count,
+                                record->items_len,
                                 stored.len};
-    *buf_extend(out, 1) = (uint8_t)slice->name.len;
-    buf_append_span(out, slice->name);
+    *buf_extend(out, 1) = (uint8_t)record->name.len;
+    buf_append_span(out, record->name);
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++)
         varint_append(out, numbers[i]);
     if (has_key)
-        buf_append(out, &slice->partition_key, sizeof slice->partition_key);
+        buf_append(out, &record->partition_key, sizeof record->partition_key);
     buf_append_span(out, stored);
 }
 
@@ -141,7 +144,8 @@ void slice_write(struct buf *out, const struct slice *slice)
 static bool are_whole(struct span items, uint32_t count)
 {
     for (; count > 0; count--) {
-        const size_t len = items.len >= sizeof(struct run_address) ? slice_item_len(items.ptr) : 0;
+        const size_t len =
+            items.len >= sizeof(struct run_address) ? stream_record_item_len(items.ptr) : 0;
         if (len < sizeof(struct run_address) || len > items.len)
             return false;
         items = span_of(items.ptr + len, items.len - len);
