@@ -35,6 +35,8 @@ class Proxy:
         self.lost = []  # those requests
         # A test may set this function, which is called right before the proxy breaks a connection on purpose.
         self.before_break = lambda: None
+        # This function sees each request before the node does. It may raise EOFError, which breaks the connection.
+        self.before_request = lambda request: None
         self.renamed = {}  # to play a server that lacks a command
         threading.Thread(target=self.accept, daemon=True).start()
 
@@ -64,6 +66,7 @@ class Proxy:
                     name = name.decode()
                     self.commands.append(name)
                     session.append([name, *arguments])
+                    self.before_request(session[-1])
                     if number < self.forgotten:
                         continue
                     if name == self.hold_back:

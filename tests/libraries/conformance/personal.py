@@ -13,10 +13,14 @@ from typing import Any
 
 import boxes
 import pytest
-from driver import RemoteClient
-from driver_values import Draft, Marked
+from databases import Database
+from driver import Driver, RemoteClient
+from driver_values import Draft, Marked, OpenedEvent
+from sample_model import Model, Steps
 from support.node import first_port
+from support.proxy import Proxy
 from support.tenants import Store
+from support.timing import DEADLINE_S
 
 SECRET, OTHER_SECRET = bytes(range(100, 132)), bytes(range(200, 232))
 VALUE = "7 Quince Yard, Zwolle"
@@ -33,7 +37,7 @@ USERS = {
     for variant, added in [("", f"{keys} %R~$ce-sealkey"), ("-keyless", ""), ("-unaware", keys),
                            ("-global", f"{keys} %R~$all %R~$et-* %R~$tag-* %R~$deletions-*")]
 }
-DELETION = {"deletion.streams": "sealkey-* t* folded-t* {acme}* folded-{acme}*", "deletion.rules": "sealkey-*=1"}
+DELETABLE = "sealkey-* t* folded-t* {acme}* folded-{acme}*"
 
 
 class PersonalStore(Store):
@@ -41,12 +45,12 @@ class PersonalStore(Store):
 
     user = "shop"
 
-    def __init__(self, folder: Path, node_count: int, port: int, tls: bool, **config: object) -> None:
+    def __init__(self, folder: Path, node_count: int, port: int, tls: bool, config: dict[str, Any]) -> None:
         super().__init__(folder, node_count, port, tls)
         lines = (f"user {user} on >password {patterns} {COMMANDS}\n" for user, patterns in USERS.items())
         self.config["network.users_file"].write_text("".join(lines))
         for settings in self.config, *(node.config for node in self.nodes):
-            settings.update(DELETION | config)
+            settings.update({"deletion.streams": DELETABLE} | config)
 
     def urls(self, user: str | None = None) -> list[str]:
         return super().urls(user or self.user)
@@ -56,12 +60,14 @@ class PersonalStore(Store):
 
 
 class Place:
-    """`stream` is in the category that `key` reads. `ann` and `bob` are subjects."""
+    """`stream` is in the category that `key` reads. `pattern` is the user's for its streams. `ann` and `bob` are
+    subjects."""
 
     def __init__(self, store: PersonalStore, name: str) -> None:
         self.store, self.name, self._tenant = store, name, "{acme}" * (store.user == "acme")
         self.category = self._tenant + name
         self.stream, self.other_stream, self.key = f"{self.category}-1", f"{self.category}-2", f"$ce-{self.category}"
+        self.pattern = "{acme}*" if self._tenant else f"{CATEGORY}-*"
         self.ann, self.bob = self.subject("ann"), self.subject("bob")
 
     def subject(self, word: object) -> str:
@@ -94,6 +100,53 @@ class Place:
         return key
 
 
+class Orders(Model):
+    """A read model with a row for each order, whose `forget` clears the address."""
+
+    def steps_of(self, handler: str, item: Any) -> Steps:
+        if handler == "setup":
+            columns = "place bigint, subject varchar(200), cents bigint, address varchar(200)"
+            texts = [f"DROP TABLE IF EXISTS {self.table}", f"CREATE TABLE {self.table} ({columns})"]
+        elif handler == "forget":
+            texts = [f"UPDATE {self.table} SET address = NULL WHERE subject = '{item}'"]
+        elif handler == "apply" and isinstance(item, OpenedEvent):
+            if "data_error" in item.line:
+                return [["throw", "undecodable"]]
+            field = item.data["to"]
+            address = "NULL" if field.value is None else f"'{field.value}'"
+            row = f"{item.position}, '{field.subject}', {item.data['cents']}, {address}"
+            texts = [f"INSERT INTO {self.table} VALUES ({row})"]
+        else:
+            texts = []
+        return [["sql", text] for text in texts]
+
+    def rows(self) -> list[tuple[str, int, str | None]]:
+        found = self.sql.query(f"SELECT subject, cents, address FROM {self.table} ORDER BY place")
+        return [(subject, int(cents), address) for subject, cents, address in found]
+
+    def addresses(self) -> list[str | None]:
+        return [address for *_, address in self.rows()]
+
+
+class Logged:
+    """A driver in a process of its own, and what its library has logged."""
+
+    def __init__(self, library: str, path: Path) -> None:
+        with path.open("wb") as log:
+            self.driver, self._path = Driver(library, log), path
+
+    def text(self) -> str:
+        return self._path.read_text(errors="replace")
+
+
+def names_a_key(request: list[Any]) -> bool:
+    return any(word.startswith(b"sealkey-") for word in request[1:2])
+
+
+def requests_of(proxy: Proxy) -> list[list[Any]]:
+    return [request for session in list(proxy.sessions) for request in list(session)]
+
+
 def order_of(subject: str, value: Any = VALUE) -> dict[str, Any]:
     return {"cents": 1250, "to": Marked(subject, value)}
 
@@ -108,7 +161,7 @@ def values(events: Any) -> list[Any]:
 @pytest.fixture(scope="session")
 def shared_personal_store(request: pytest.FixtureRequest, tmp_path_factory: Any) -> Iterator[PersonalStore]:
     option = request.config.option
-    with PersonalStore(tmp_path_factory.mktemp("store"), option.nodes, first_port(9140) + 30, option.tls) as made:
+    with PersonalStore(tmp_path_factory.mktemp("store"), option.nodes, first_port(9140) + 30, option.tls, {}) as made:
         made.start()
         yield made
 
@@ -127,3 +180,38 @@ def place(store: PersonalStore, name: str) -> Place:
 @pytest.fixture
 def app(connect: Callable[..., RemoteClient]) -> RemoteClient:
     return connect(secrets=[SECRET])
+
+
+@pytest.fixture
+def watched(connect: Callable[..., RemoteClient], lossy: tuple[Proxy, str]) -> RemoteClient:
+    """Returns a client with a secret, whose requests all go through the proxy."""
+    return connect(lossy[1], routes=False, secrets=[SECRET])
+
+
+@pytest.fixture
+def hasty(connect: Callable[..., RemoteClient], lossy: tuple[Proxy, str]) -> RemoteClient:
+    """Returns a client like `watched` that makes one try of each request."""
+    return connect(lossy[1], routes=False, secrets=[SECRET], timeout=0, socket_timeout=DEADLINE_S)
+
+
+@pytest.fixture
+def logged(library: Any, tmp_path: Path) -> Iterator[Logged]:
+    made = Logged(library.args[0].name, tmp_path / "driver.log")
+    yield made
+    made.driver.end()
+
+
+@pytest.fixture
+def orders(place: Place) -> Iterator[Callable[..., Orders]]:
+    """Returns a function that defines the model in a client, by default with `forget` and on the place's category."""
+    def make(db: RemoteClient, sql: Database, **options: Any) -> Orders:
+        given = {name: value for name, value in ({"key": place.key, "forgets": True} | options).items()
+                 if (name, value) != ("forgets", False)}
+        made.append(Orders(db, sql, place.store, "orders-1", given))
+        return made[-1]
+
+    made: list[Orders] = []
+    yield make
+    for model in made:
+        for instance in model.instances:
+            instance.abort()

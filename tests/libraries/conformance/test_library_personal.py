@@ -10,7 +10,7 @@ import boxes
 import pytest
 from driver import TESTED, RemoteClient
 from driver_values import Draft, Marked
-from personal import IS_SEALED, OTHER_SECRET, SECRET, VALUE, order_of, values
+from personal import IS_SEALED, OTHER_SECRET, SECRET, VALUE, order_of, requests_of, values
 from sierradb import DecodingError, Group, NewEvent, UnavailableError
 from support.timing import DEADLINE_S
 from vectors import VECTORS
@@ -31,12 +31,6 @@ INJECTIONS = {
 @pytest.fixture
 def store(personal_store):
     return personal_store
-
-
-@pytest.fixture
-def watched(connect, lossy):
-    """Returns a client with a secret, whose requests go through the proxy."""
-    return connect(lossy[1], routes=False, secrets=[SECRET])
 
 
 def assert_refused(call, *arguments, proxy=None):
@@ -230,7 +224,7 @@ def test_only_a_repeat_has_equal_boxes(app, connect, lossy, place):
     assert app.append(event, event, key=place.name) == db.append(event, event, key=place.name) == [0, 1]
     db.append(event)
     db.decide(lambda view: event, "form 1", scope=place.stream)
-    commits = [words for session in lossy[0].sessions for words in session if b"Placed" in words]
+    commits = [words for words in requests_of(lossy[0]) if b"Placed" in words]
     ids = [words[words.index(b"REQUEST") + 1] for words in commits]
     key, text = place.key_of(place.ann), json.dumps(VALUE).encode()
     wanted = {boxes.seal(key, place.ann, id, number, text) for id, number in [(ids[0], 1), *((id, 0) for id in ids)]}
@@ -274,13 +268,12 @@ def test_a_writer_that_loses_the_race_takes_the_winner_s_key(watched, lossy, pla
     assert unsealed(place, place.payloads()[0]) == order_of(place.ann)
 
 
-def test_a_key_s_lost_reply_leaves_the_append_in_no_doubt(connect, watched, lossy, place):
-    """`timeout=0` allows one try. (Scenario P6.)"""
-    proxy, url = lossy
+def test_a_key_s_lost_reply_leaves_the_append_in_no_doubt(hasty, watched, lossy, place):
+    """(Scenario P6.)"""
+    proxy = lossy[0]
     proxy.lose_reply_to = "XADD"
     assert watched.append(place.order(place.ann)) == [0] and not proxy.lose_reply_to
     proxy.replies["XADD"] = [b"-TIMEOUT by the proxy\r\n"] * 9
-    hasty = connect(url, routes=False, secrets=[SECRET], timeout=0, socket_timeout=DEADLINE_S)
     with pytest.raises(UnavailableError):
         hasty.append(place.order(place.bob))
     assert values(watched.read(place.stream)) == [VALUE]
