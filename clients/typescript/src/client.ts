@@ -10,7 +10,7 @@ import { atLeast, known } from "./checks.js";
 import { type Appended, type AppendOptions, append, cancel } from "./committing.js";
 import type { Turns } from "./contention.js";
 import { type DecideOptions, type Decider, decide, type Outcome } from "./deciding.js";
-import { type Erased, type EraseOptions, erase, eraseTag, type WaitOptions, waitUntilGone } from "./erasing.js";
+import { type Erased, type EraseOptions, erase, eraseTag, forget, type WaitOptions, waitUntilGone } from "./erasing.js";
 import { asEvents, type EventType, type NewEvent, type RecordedEvent } from "./events.js";
 import type { Group } from "./groups.js";
 import type { Handler } from "./handling.js";
@@ -22,7 +22,7 @@ import { type ModelOptions, ReadModel } from "./read-model.js";
 import { type ReadOptions, read } from "./reading.js";
 import { eventsOf } from "./recalling.js";
 import { type Command, checkStateless } from "./resp.js";
-import { Session } from "./session.js";
+import { type Enclosing, Session } from "./session.js";
 import type { SqlConnection, SqlOf } from "./sql-drivers.js";
 import { type WorkOptions, work } from "./working.js";
 
@@ -116,6 +116,14 @@ export class Client<E extends EventType = EventType> {
     return eraseTag(this.#session, tag, options.signal);
   }
 
+  /**
+   * Erases a subject's key, so that all of its personal values read as null, and no new ones can be stored. That is
+   * final. It needs no secret, and may be repeated.
+   */
+  async forget(subject: string, options: CallOptions = {}): Promise<Erased> {
+    return forget(this.#session, subject, known("options", options, ["signal"]).signal);
+  }
+
   /** Waits until erased content is on no disk and in no archive, which may take days. Resolves to false on timeout. */
   waitUntilGone(erased: Erased | string | readonly (Erased | string)[], options: WaitOptions = {}): Promise<boolean> {
     return waitUntilGone(this.#session, [erased].flat(), options);
@@ -161,6 +169,6 @@ export class Client<E extends EventType = EventType> {
 
   #calling<T>(call: CallInfo, next: () => Promise<T>): Promise<T> {
     const { hooks } = this.#session;
-    return hooks.calling ? hooks.calling(call, next) : next();
+    return hooks.calling ? this.#session.enclosed(hooks.calling.bind(hooks, call) as Enclosing<T>, next) : next();
   }
 }

@@ -6,6 +6,9 @@
 
 import { known } from "./checks.js";
 import type { EventType, Json } from "./events.js";
+import { marked, markOf, revive, reviveSealed, stringify } from "./forms.js";
+import { unwrapping } from "./personal.js";
+import { own, refusal } from "./redacting.js";
 
 /** An event's content as it is stored. The first schema version is 1. */
 export interface Payload {
@@ -17,6 +20,9 @@ export interface Payload {
 /**
  * Converts an application's events. By default, the client reads each new event back, and refuses it unless it is
  * equal.
+ *
+ * To support personal fields, `encode` must write UTF-8 JSON, with `{ $personal: it.subject, value: it.value }` for each
+ * Personal, and read no value otherwise. `decode` gets these open forms back. Any that it returns become Personal objects.
  */
 export interface Codec<E extends EventType = EventType> {
   encode(event: E): Payload;
@@ -36,9 +42,10 @@ export interface Schema<D = unknown> {
   aliases?: readonly string[];
   /**
    * What new events are stored as, which all running instances must be able to read. It is required with upcasters.
-   * `downcast` turns the newest version into an older one. `type` also becomes an alias.
+   * `downcast` turns the newest version into an older one. `type` also becomes an alias. Only with `plain` may the
+   * downcast read a personal value, which is then stored unencrypted, and can't be forgotten.
    */
-  writes?: { version: number; downcast?: (data: D) => unknown; type?: string };
+  writes?: { version: number; downcast?: (data: D) => unknown; type?: string; plain?: boolean };
   /**
    * Checks the JSON of the newest version, and restores what JSON lacks, such as a Date. A validator's `parse` fits.
    */
@@ -74,10 +81,12 @@ export class JsonCodec implements Codec {
 
   encode({ type, data }: EventType): Payload {
     const { name, schema } = this.#byType.get(type) ?? {};
-    if (name !== type) throw new TypeError(`${type} is none of the codec's types: ${[...this.#byType.keys()]}`);
-    const { version = 1, downcast, type: storedType = type } = schema?.writes ?? {};
-    const json = JSON.stringify(downcast ? downcast(data) : data);
-    return { type: storedType, schemaVersion: version, bytes: Buffer.from(json ?? "") };
+    if (name !== type) throw refusal(`${type} is none of the codec's types: ${[...this.#byType.keys()]}`);
+    const { version = 1, downcast, plain, type: storedType = type } = schema?.writes ?? {};
+    const older = !downcast ? data : plain === true ? unwrapping(() => downcast(data)) : downcast(data);
+    const { json = "", isPersonal } = stringify(older);
+    const bytes = Buffer.from(json);
+    return { type: storedType, schemaVersion: version, bytes: isPersonal ? marked(bytes) : bytes };
   }
 
   typeOf(storedType: string): string | undefined {
@@ -86,7 +95,7 @@ export class JsonCodec implements Codec {
 
   decode({ type, schemaVersion, bytes }: Payload): unknown {
     const { upcasters = [], parse } = this.#byType.get(type)?.schema ?? {};
-    const json = upcast(bytes.length ? JSON.parse(bytes.toString()) : undefined, schemaVersion, upcasters);
+    const json = upcast(bytes.length ? JSON.parse(bytes.toString()) : undefined, bytes, schemaVersion, upcasters);
     return parse ? parse(json) : json;
   }
 
@@ -95,12 +104,21 @@ export class JsonCodec implements Codec {
   }
 }
 
-/** Returns the JSON of the newest schema version. */
-export function upcast(json: unknown, version: number, upcasters: readonly ((json: Json) => unknown)[]): unknown {
-  if (version !== upcasters.length + 1 && !upcasters[version - 1]) {
-    throw new RangeError(`it has the schema version ${version}: upgrade this reader`);
+/** Returns the newest schema version of the JSON that was parsed from these bytes, with its Personal objects. */
+export function upcast(
+  json: unknown,
+  bytes: Buffer,
+  version: number,
+  upcasters: readonly ((json: Json) => unknown)[],
+): unknown {
+  const isNewest = version === upcasters.length + 1;
+  if (!isNewest && !upcasters[version - 1]) {
+    throw own(new RangeError(`it has the schema version ${version}: upgrade this reader`));
   }
-  return upcasters.slice(version - 1).reduce((older, step) => step(older), json);
+  const mark = markOf(bytes);
+  if (isNewest && !mark) return json;
+  const newest = upcasters.slice(version - 1).reduce((older, step) => step(older), reviveSealed(json, mark));
+  return revive(newest, mark);
 }
 
 /** Throws for unknown fields, and unless the schema writes its newest version, or an older one by a downcast. */
@@ -109,7 +127,8 @@ function checkSchema(name: string, schema: Schema): void {
   if (!Array.isArray(aliases)) throw new TypeError(`the aliases of ${name} must be an array of strings`);
   const newest = upcasters.length + 1;
   const writes = schema.writes ?? { version: upcasters.length ? 0 : 1 };
-  const { version, downcast } = known("writes", writes, ["version", "downcast", "type"]);
+  const { version, downcast, plain } = known("writes", writes, ["version", "downcast", "type", "plain"]);
+  if (plain && !downcast) throw new TypeError(`${name} has no downcast, so leave out plain`);
   if (downcast ? !upcasters[version - 1] : version !== newest) {
     throw new TypeError(`${name} needs writes: { version: ${newest} }, or an older version with a downcast`);
   }

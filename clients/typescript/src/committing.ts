@@ -12,7 +12,7 @@
 
 import { randomUUID } from "node:crypto";
 import { isRecord } from "./checks.js";
-import { ConflictError, UnknownOutcomeError } from "./errors.js";
+import { ConflictError, ForgottenError, SierraError, UnknownOutcomeError } from "./errors.js";
 import type { Metadata, NewEvent } from "./events.js";
 import { withJson } from "./json.js";
 import { keyOf } from "./keys.js";
@@ -21,6 +21,7 @@ import type { Traffic } from "./places.js";
 import { type Query, queryWords, type Source } from "./query.js";
 import { lastEvent } from "./reading.js";
 import { asPosition, type Text, type Word } from "./resp.js";
+import { Scan } from "./scanning.js";
 import type { RequestOptions, Session } from "./session.js";
 
 // At a command with more arguments, the server closes the connection, which would look like a lost reply.
@@ -71,6 +72,8 @@ export interface Commit {
   command?: { scope: string; id: string };
   key?: string;
   isCallersKey?: boolean;
+  /** The words of a commit with personal fields. They are kept for its resends, which then need no keys. */
+  sealed?: Word[];
 }
 
 export async function commit(
@@ -78,14 +81,11 @@ export async function commit(
   request: Commit,
   options: RequestOptions,
 ): Promise<Appended & { isRepeat: boolean }> {
-  const { events = [], guards, command } = request;
-  checkQueries(events, guards);
-  const words: [string, ...Word[]] = ["ECOMMIT", "REQUEST", request.key ?? randomUUID()];
-  if (request.isCallersKey) words.push("COMPAT");
-  if (command) words.push("COMMAND", command.scope, command.id);
-  for (const guard of guards) words.push(...guard.clause);
-  for (const event of events) words.push(...session.codec.encode(event, request.metadata));
-  if (words.length > WORDS_MAX) throw new RangeError(`${events.length} events are too many for one transaction`);
+  const { events = [], guards } = request;
+  const key = request.key ?? randomUUID();
+  const open = request.sealed ?? wordsOf(session, request, key);
+  if (open.some((word) => word instanceof Scan)) request.sealed = await seal(session, open, key, options);
+  const words = (request.sealed ?? open) as [string, ...Word[]];
   const near = events[0]?.stream ?? guards[0]?.source;
   const stream = typeof near === "object" ? near.key : near;
   const writes = events.length > 0;
@@ -102,6 +102,30 @@ export async function commit(
   } catch (error) {
     if (error instanceof ConflictError) describe(error, guards, isInDoubt);
     throw error;
+  }
+}
+
+function wordsOf(session: Session, request: Commit, key: string): (Word | Scan)[] {
+  const { events = [], guards, command } = request;
+  checkQueries(events, guards);
+  const words: (Word | Scan)[] = ["ECOMMIT", "REQUEST", key];
+  if (request.isCallersKey) words.push("COMPAT");
+  if (command) words.push("COMMAND", command.scope, command.id);
+  for (const guard of guards) words.push(...guard.clause);
+  for (const event of events) words.push(...session.codec.encode(event, request.metadata));
+  if (words.length > WORDS_MAX) throw new RangeError(`${events.length} events are too many for one transaction`);
+  return words;
+}
+
+/** Encrypts the personal fields. If the call repeats one in doubt, a key that can't be had doesn't end that doubt. */
+async function seal(session: Session, words: (Word | Scan)[], key: string, options: RequestOptions): Promise<Word[]> {
+  const { deadline, signal, isInDoubt } = options;
+  try {
+    return await session.keyring.seal(words, key, { deadline, signal });
+  } catch (cause) {
+    if (!isInDoubt || cause instanceof ForgottenError || !(cause instanceof SierraError || signal?.aborted))
+      throw cause;
+    throw new UnknownOutcomeError("The earlier request may have taken effect. A key couldn't be had", { cause });
   }
 }
 

@@ -16,6 +16,7 @@ import { Park, RetryLater } from "./errors.js";
 import { ALL_FIELDS, type Row } from "./events.js";
 import { FilterWatch } from "./filter-watch.js";
 import type { Group } from "./groups.js";
+import { KeyOutage } from "./keyring.js";
 import type { Loop } from "./loops.js";
 import { BLOCK_MS, PAGE_EVENTS } from "./reading.js";
 import { asMap, type Command, type Word } from "./resp.js";
@@ -99,7 +100,8 @@ export class Consumer {
       const delayMs = Math.min(Math.max(Math.ceil(error.delayMs), 0), DELAY_MS_MAX);
       return this.#release("SILENT", [ticket], ["DELAY", delayMs]);
     }
-    const reason = ["REASON", reasonOf(error).slice(0, REASON_MAX)];
+    if (error instanceof KeyOutage) return this.#release("SILENT", [ticket], [], { deadline: now() + SEARCH_MS });
+    const reason = ["REASON", reasonOf(error instanceof Park ? error : this.session.shown(error)).slice(0, REASON_MAX)];
     const limits = isOutage(error) ? { deadline: now() + SEARCH_MS } : {};
     return this.#release(error instanceof Park ? "FATAL" : "FAIL", [ticket], reason, limits);
   }

@@ -4,26 +4,27 @@
 // `metadata.schema_version`, and is 1 if that is absent. Upcasters turn the JSON of each version into that of the next.
 // Unless `checks` is off, an event that wouldn't be read back equal is refused before it is sent.
 //
+// The readings of personal values are counted while an event is encoded, and must fit the open forms in its payload.
+// Such a payload leaves here as a Scan, which the keyring seals. The library's own checks run outside the count.
+//
 // ECOMMIT is the server's atomic append. `refuseLosses` throws for a value that JSON would lose, and `findLoss` returns
 // the path at which a decoded copy differs. A fold computes a state from events, and snapshots cache that state.
 
 import { isRecord } from "./checks.js";
-import { type Codec, JsonCodec, upcast } from "./codec.js";
+import { type Codec, JsonCodec, type Payload, upcast } from "./codec.js";
 import { DecodingError } from "./errors.js";
-import {
-  eventOf,
-  type Metadata,
-  type NewEvent,
-  parse,
-  type RecordedEvent,
-  type Row,
-  type StoredEvent,
-} from "./events.js";
-import { bareName } from "./keys.js";
+import { eventOf, type Metadata, type NewEvent, parse, type RecordedEvent, type StoredEvent } from "./events.js";
+import { formsIn, marked, markOf, revive, reviveSealed, stringify } from "./forms.js";
+import type { KeyedRow } from "./keyring.js";
+import { bareName, KEY_TYPE, keyStreamOf } from "./keys.js";
 import { findLoss, refuseLosses } from "./losses.js";
+import { openedPayload } from "./opening.js";
 import type { ClientOptions } from "./options.js";
+import { type Count, counting } from "./personal.js";
 import { joinTags } from "./query.js";
+import { classOf, framesOf, isOwn, refusal } from "./redacting.js";
 import type { Word } from "./resp.js";
+import { type Scan, scan, withVersion } from "./scanning.js";
 
 const VERSIONS_READ_MAX = 1000;
 
@@ -32,6 +33,8 @@ export interface Content {
   type: string;
   bytes: string | Buffer;
   version?: number;
+  /** The payload's personal fields, if it has any. */
+  forms?: Scan;
 }
 
 /** Without a codec, `data` is JSON or bytes, and any type is known. */
@@ -39,24 +42,32 @@ export class Converter {
   readonly #codec?: Codec;
   readonly #upcasters: Map<string, readonly ((json: unknown) => unknown)[] | undefined>;
   readonly #checks: boolean;
+  /** How many secrets the client has, if it has that option. */
+  readonly #secretCount?: number;
   /** The schema versions that events have stated. Metadata with one of them may be a copy. */
   readonly #versionsRead = new Set<unknown>();
 
   constructor(
-    { codec, upcasters, checks = true }: Pick<ClientOptions, "codec" | "upcasters" | "checks"> = {},
+    {
+      codec,
+      upcasters,
+      checks = true,
+      secrets,
+    }: Pick<ClientOptions, "codec" | "upcasters" | "checks" | "secrets"> = {},
     private readonly warnOnce: (text: string) => void = () => {},
   ) {
     if (codec && upcasters) throw new TypeError("a client with a codec takes no upcasters: give them to the codec");
     this.#codec = codec;
     this.#upcasters = new Map(Object.entries(upcasters ?? {}));
     this.#checks = checks;
+    this.#secretCount = secrets?.length;
   }
 
   /** Returns the event's clause of ECOMMIT. */
-  encode(event: NewEvent, added?: Metadata): Word[] {
+  encode(event: NewEvent, added?: Metadata): (Word | Scan)[] {
     const { stream, tags, due } = event;
     const content = this.contentOf(event);
-    const words: Word[] = ["EVENT", stream, content.type, content.bytes];
+    const words: (Word | Scan)[] = ["EVENT", stream, content.type, content.forms ?? content.bytes];
     const metadata = this.metadataOf(event, content, added);
     if (metadata.length) words.push("METADATA", metadata);
     if (tags?.length) words.push("TAGS", joinTags(tags));
@@ -68,8 +79,16 @@ export class Converter {
   }
 
   contentOf(event: NewEvent): Content {
-    const { type, data } = event;
-    if (this.#codec && !isOfLibrary(event)) return this.#encodeBy(this.#codec, event);
+    const codec = this.#codec && !isOfLibrary(event) ? this.#codec : undefined;
+    const count: Count = { readings: [] };
+    const content = this.#counted(event, count, () => (codec ? encodeBy(codec, event) : this.#encodeWithout(event)));
+    content.forms = formsIn(content.bytes, count);
+    if (codec && this.#checks) this.#checkReadBack(codec, event, content, count);
+    if (count.isUnwrapped) this.warnOnce(`the downcast of ${event.type} stores personal values plain, as it declares`);
+    return content;
+  }
+
+  #encodeWithout({ type, data }: NewEvent): Content {
     const upcasts = this.#upcasters.get(type)?.length;
     if (upcasts) {
       this.warnOnce(
@@ -83,13 +102,22 @@ export class Converter {
   }
 
   /** Merges and serializes the metadata, with the schema version. The event's own entries win over added ones. */
-  metadataOf(event: NewEvent, { version }: Content, added?: Metadata): string | Buffer {
+  metadataOf(event: NewEvent, content: Content, added?: Metadata): string | Buffer {
+    const count: Count = { readings: [] };
+    const bytes = this.#counted(event, count, () => this.#merge(event, content, added));
+    if (count.readings.length || scan(bytes)) {
+      throw refusal(`the metadata of ${event.type} can't have a personal field: move it into the data`);
+    }
+    return withVersion(bytes, content.forms !== undefined);
+  }
+
+  #merge(event: NewEvent, { version }: Content, added?: Metadata): string | Buffer {
     const { type, metadata } = event;
     if (ArrayBuffer.isView(metadata)) {
-      if (Number(version) > 1) throw new TypeError(`${type} has a schema version, so its metadata must be an object`);
+      if (Number(version) > 1) throw refusal(`${type} has a schema version, so its metadata must be an object`);
       return this.serialize(metadata);
     }
-    if (metadata && !isRecord(metadata)) throw new TypeError(`the metadata of ${type} must be an object or bytes`);
+    if (metadata && !isRecord(metadata)) throw refusal(`the metadata of ${type} must be an object or bytes`);
     const merged = { ...added, ...metadata };
     if (version) {
       if (this.#checks) this.#refuseOwnVersion(event, merged.schema_version, version);
@@ -102,22 +130,27 @@ export class Converter {
   serialize(value: unknown): string | Buffer {
     if (value === undefined) return "";
     if (ArrayBuffer.isView(value)) return Buffer.copyBytesFrom(value as Uint8Array);
-    const json = JSON.stringify(value) ?? "null";
-    if (this.#checks) refuseLosses(value, "data");
+    const { json = "null" } = stringify(value);
+    if (this.#checks) counting(undefined, () => refuseLosses(value, "data"));
     return json;
   }
 
   /** Decodes a row. `source` names its stream if the row doesn't. A failure is thrown only when `data` is used. */
-  decode(row: Row, source: unknown): RecordedEvent {
+  decode(row: KeyedRow, source: unknown): RecordedEvent {
     const event = eventOf(row, source);
     const stated = event.metadata.schema_version;
     if (stated !== undefined && this.#versionsRead.size < VERSIONS_READ_MAX && Number.isInteger(Number(stated))) {
       this.#versionsRead.add(stated);
     }
+    const isPersonal = event.metadata.sealed_version !== undefined;
     try {
-      this.#fill(event, Number(stated ?? 1));
+      const bytes = isPersonal ? openedPayload(event, row, this.#secretCount === 0, this.warnOnce) : event.payload;
+      this.#fill(event, bytes, Number(stated ?? 1));
     } catch (cause) {
-      const error = new DecodingError(event, cause instanceof Error ? cause.message : String(cause), { cause });
+      const error =
+        isPersonal || (this.#secretCount && !isOwn(cause))
+          ? new DecodingError(event, reasonOf(cause))
+          : new DecodingError(event, cause instanceof Error ? cause.message : String(cause), { cause });
       Object.defineProperty(event, "data", {
         get() {
           throw error;
@@ -135,34 +168,49 @@ export class Converter {
     if (unknown) throw new DecodingError(unknown, "its type is unknown: add it to the codec's aliases or ignores");
   }
 
-  #fill(event: StoredEvent, schemaVersion: number): void {
-    const { type, payload: bytes } = event;
+  #fill(event: StoredEvent, bytes: Buffer, schemaVersion: number): void {
+    const { type } = event;
     const name = this.#codec && !isOfLibrary(event) && this.#codec.typeOf(type);
     if (name) {
       event.type = name;
-      event.data = this.#codec?.decode({ type, schemaVersion, bytes });
+      event.data = decodeBy(this.#codec as Codec, { type, schemaVersion, bytes });
       return;
     }
-    event.data = parse(bytes);
-    if (!this.#codec && (schemaVersion !== 1 || this.#upcasters.size) && !isOfLibrary(event)) {
-      event.data = upcast(event.data, schemaVersion, this.#upcasters.get(type) ?? []);
+    const json = parse(bytes);
+    event.data =
+      !this.#codec && (schemaVersion !== 1 || this.#upcasters.size) && !isOfLibrary(event)
+        ? upcast(json, bytes, schemaVersion, this.#upcasters.get(type) ?? [])
+        : revived(json, bytes);
+  }
+
+  /** Calls the application's code, whose error loses its text if that may quote a personal value. */
+  #counted<T>({ type }: NewEvent, count: Count, encode: () => T): T {
+    try {
+      return counting(count, encode);
+    } catch (error) {
+      if (error instanceof DecodingError) throw refusal(`${type} can't be encoded: ${error.message}`);
+      if (isOwn(error) || !this.#isDiscreet(count)) throw error;
+      throw refusal(`${type} can't be encoded: ${reasonOf(error)}`);
     }
   }
 
-  #encodeBy(codec: Codec, { type, data }: NewEvent): Content {
-    const payload = codec.encode({ type, data });
-    if (this.#checks) {
-      if (codec instanceof JsonCodec) refuseLosses(data, "data");
-      let back: unknown;
-      try {
-        back = codec.decode(payload);
-      } catch (cause) {
-        throw new TypeError(`${type} couldn't be read again: ${cause}`, { cause });
-      }
-      const lost = codec.typeOf(payload.type) === type ? findLoss(data, back, type) : type;
-      if (lost) throw new TypeError(`${lost} would be read back as another value: check its parse and its downcast`);
+  #checkReadBack(codec: Codec, event: NewEvent, { type: stored, bytes, version, forms }: Content, count: Count): void {
+    const { type, data } = event;
+    if (codec instanceof JsonCodec) this.#counted(event, { readings: [] }, () => refuseLosses(data, "data"));
+    let back: unknown;
+    try {
+      const own = forms ? marked(Buffer.from(bytes)) : (bytes as Buffer);
+      back = decodeBy(codec, { type: stored, schemaVersion: version as number, bytes: own });
+    } catch (cause) {
+      if (this.#isDiscreet(count)) throw refusal(`${type} couldn't be read again: ${reasonOf(cause)}`);
+      throw new TypeError(`${type} couldn't be read again: ${cause}`, { cause });
     }
-    return { type: payload.type, bytes: payload.bytes, version: payload.schemaVersion };
+    const lost = codec.typeOf(stored) === type ? findLoss(data, back, type) : type;
+    if (lost) throw refusal(`${lost} would be read back as another value: check its parse and its downcast`);
+  }
+
+  #isDiscreet({ readings, isUnwrapped }: Count): boolean {
+    return Boolean(this.#secretCount || readings.length || isUnwrapped);
   }
 
   /**
@@ -172,18 +220,42 @@ export class Converter {
   #refuseOwnVersion(event: NewEvent, stated: unknown, written: number): void {
     if (stated === undefined || Number(stated) === written) return;
     if ("rawMetadata" in event || this.#versionsRead.has(stated)) return;
-    throw new TypeError(
+    throw refusal(
       `${event.type} is stored in schema version ${written}, but its metadata.schema_version is ${stated}: ` +
         "leave that out, and give the codec an upcaster for each older version",
     );
   }
 }
 
-/** The server's own events, cancellations and snapshots don't pass through the application's codec. */
+function encodeBy(codec: Codec, { type, data }: NewEvent): Content {
+  const { type: stored, bytes, schemaVersion } = codec.encode({ type, data });
+  // Untyped code may return a string or a Uint8Array. Anything else would be sent as its text, without a scan.
+  if (typeof bytes !== "string" && !ArrayBuffer.isView(bytes)) throw refusal(`the codec gave no bytes for ${type}`);
+  return { type: stored, bytes: Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes), version: schemaVersion };
+}
+
+function decodeBy(codec: Codec, payload: Payload): unknown {
+  const data = codec.decode(payload);
+  return codec instanceof JsonCodec ? data : revived(data, payload.bytes);
+}
+
+/** Gives the data that was decoded from these bytes its Personal objects. */
+function revived(data: unknown, bytes: Buffer): unknown {
+  const mark = markOf(bytes);
+  return mark ? revive(reviveSealed(data, mark), mark) : data;
+}
+
+/** Describes an error without the application's text: by its class, and the place where it was thrown. */
+function reasonOf(error: unknown): string {
+  return isOwn(error) ? error.message : `${classOf(error)} ${framesOf(error).trim().split("\n", 1)}`.trim();
+}
+
+/** The server's own events, cancellations, keys and snapshots don't pass through the application's codec. */
 function isOfLibrary({ type, stream }: { type: string; stream: string }): boolean {
   return (
     type.startsWith("$") ||
     type === "ScheduleCancelled" ||
+    (type === KEY_TYPE && stream.startsWith(keyStreamOf(""))) ||
     (type === "Snapshot" && bareName(stream).startsWith("folded-"))
   );
 }

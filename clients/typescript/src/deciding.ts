@@ -15,7 +15,7 @@
 import { randomUUID } from "node:crypto";
 import { type Appended, type Commit, commit } from "./committing.js";
 import { Contention, type Turns } from "./contention.js";
-import { ConflictError, SierraError, UnavailableError, UnknownOutcomeError } from "./errors.js";
+import { ConflictError, ForgottenError, SierraError, UnavailableError, UnknownOutcomeError } from "./errors.js";
 import { asEvents, type EventType, type NewEvent } from "./events.js";
 import { withJson } from "./json.js";
 import { Loader } from "./loading.js";
@@ -63,22 +63,31 @@ export async function decide(
   try {
     for (let pauseMs = 1; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
       const view = new GuardedView(loader, session.codec);
-      const { events, refusal } = await call(decider, view, limits);
-      const writes = events.length > 0;
-      const guards = writes || loader.confirms ? view.guards() : [];
-      const key = (writes && !command && doubtful?.key) || randomUUID();
-      const request = { events, guards, command, key, metadata: session.hooks.metadata?.() };
-      const result = await send(session, request, limits);
-      if (!(result instanceof ConflictError)) {
+      const tryOf = (events: NewEvent[]): Try => {
+        const guards = events.length || loader.confirms ? view.guards() : [];
+        const key = (events.length > 0 && !command && doubtful?.key) || randomUUID();
+        return { events, guards, command, key, metadata: session.hooks.metadata?.() };
+      };
+      let { events, refusal } = await call(decider, view, limits);
+      let request = tryOf(events);
+      let result = await send(session, request, limits);
+      if (result instanceof ForgottenError) {
+        // This counts as the function's refusal, since the command may have been stored before the subject's erasure.
+        [refusal, request] = [{ error: result }, tryOf([])];
+        result = await send(session, request, limits);
+      }
+      const writes = request.events.length > 0;
+      if (!(result instanceof SierraError)) {
         // The function may have refused only because it has seen the events of its own delayed copy.
         const late = !writes && !command && doubtful && (await send(session, doubtful, limits));
-        if (late && !(late instanceof ConflictError)) return withJson(late);
+        if (late && !(late instanceof SierraError)) return withJson(late);
         if (result.isRepeat && command) {
           return withJson({ ...result, ...(await locateRepeat(session, result.position, command.scope, limits)) });
         }
         if (refusal) throw refusal.error;
         return withJson(result);
       }
+      if (!(result instanceof ConflictError)) throw result;
       if (!result.isFinal) doubtful = request;
       await sleepUntil(Math.min(now() + Math.random() * pauseMs, limits.deadline), signal);
       if (writes && now() >= limits.deadline) throw result;
@@ -93,17 +102,18 @@ export async function decide(
 }
 
 /**
- * Commits one try, and returns a conflict as a value. A command's id is sent even without events, because a repeated
+ * Commits one try, and returns a conflict or a forgotten subject as a value.
+ * A command's id is sent even without events, because a repeated
  * command may refuse only for seeing its own first events.
  */
-async function send(session: Session, request: Try, limits: Limits): Promise<Outcome | ConflictError> {
+async function send(session: Session, request: Try, limits: Limits): Promise<Outcome | ConflictError | ForgottenError> {
   const { events, guards, command } = request;
   if (!events.length && !guards.length && !command) return { events, versions: [], position: 0n, isRepeat: false };
   try {
     const { versions, position, isRepeat } = await commit(session, request, limits);
     return { events: isRepeat ? [] : events, versions, position, isRepeat };
   } catch (error) {
-    if (error instanceof ConflictError) return error;
+    if (error instanceof ConflictError || error instanceof ForgottenError) return error;
     throw error;
   }
 }

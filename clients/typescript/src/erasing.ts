@@ -8,8 +8,9 @@
 
 import { atLeast } from "./checks.js";
 import { RefusedError, SierraError } from "./errors.js";
-import { snapshotStreamOf } from "./keys.js";
+import { keyStreamOf, snapshotStreamOf } from "./keys.js";
 import type { CallOptions } from "./options.js";
+import { checkSubject } from "./personal.js";
 import { Cursor, PAGE_EVENTS, type State } from "./reading.js";
 import { asMap, type Word } from "./resp.js";
 import type { Session } from "./session.js";
@@ -62,6 +63,13 @@ export async function erase(session: Session, stream: string, options: EraseOpti
     throw explained(error, `The events of ${stream} are erased, but its snapshots may still have their content`);
   });
   return { ...erased, receipt: Math.max(erased.receipt, receipt) };
+}
+
+/** Erases a subject's key. If there is none, an empty one takes its version, so that no writer can create it later. */
+export async function forget(session: Session, subject: string, signal?: AbortSignal): Promise<Erased> {
+  const stream = keyStreamOf(checkSubject(subject));
+  await session.keyring.create(subject, {}, { writes: true, signal });
+  return eraseBelow(session, stream, await nextVersion(session, stream, signal), { signal });
 }
 
 /** Adds a sentence to an error's message, which by itself speaks only of the last of an erasure's requests. */

@@ -82,6 +82,18 @@ export class DecodingError extends SierraError {
   }
 }
 
+/**
+ * A new event has a personal value of a subject who is forgotten. This call has stored nothing, but an earlier `append`
+ * with the same key may have.
+ */
+export class ForgottenError extends SierraError {
+  override name = "ForgottenError";
+
+  constructor(readonly subject: string) {
+    super(`${subject} is forgotten, so none of its personal values can be stored: pass null, or use a new subject`);
+  }
+}
+
 /** A handler throws this to get its event again after a delay of at most 7 days. That counts as no failure. */
 export class RetryLater extends Error {
   override name = "RetryLater";

@@ -5,6 +5,7 @@
 
 import { known } from "./checks.js";
 import { withJson } from "./json.js";
+import { refusal } from "./redacting.js";
 import { asPosition, type Text } from "./resp.js";
 
 /** An application's events are a union of such types. `data` is stored as JSON, unless it is a Uint8Array. */
@@ -124,7 +125,7 @@ export function asEvents(given: unknown): NewEvent[] {
   const events: NewEvent[] = Array.isArray(given) ? given : given === undefined || given === null ? [] : [given];
   for (const event of events) {
     if (typeof event?.stream !== "string" || typeof event.type !== "string") {
-      throw new TypeError("expected an event with a stream and a type, or an array of them. Is an await missing?");
+      throw refusal("expected an event with a stream and a type, or an array of them. Is an await missing?");
     }
     if (!("rawMetadata" in event)) known("an event", event, NEW_FIELDS); // a copy of a recorded one has more
   }

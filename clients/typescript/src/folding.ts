@@ -21,6 +21,7 @@ import { ConflictError, DecodingError, SierraError } from "./errors.js";
 import type { EventType, Json, RecordedEvent } from "./events.js";
 import { snapshotStreamOf } from "./keys.js";
 import type { Loader } from "./loading.js";
+import { type Count, counting } from "./personal.js";
 import { lastEvent } from "./reading.js";
 import { isOutage, type Limits } from "./session.js";
 import { isFaithful } from "./states.js";
@@ -101,6 +102,10 @@ export class SnapshotCache<S> {
    */
   async offer(folded: S, { events, state, token }: Read): Promise<boolean> {
     const { schema, every = 100, dump } = this.options;
+    if (events.some(({ metadata }) => metadata.sealed_version !== undefined)) {
+      this.#warnOfPersonal();
+      return true;
+    }
     const last = events.at(-1);
     if (!this.#home || !last || !token || events.length < every || folded === undefined) return true;
     const data = this.#checkedPayload(folded);
@@ -130,13 +135,22 @@ export class SnapshotCache<S> {
     const { schema, dump = (same) => same } = this.options;
     let why = "would come back from JSON as another one";
     try {
-      const payload = Buffer.from(session.codec.serialize(dump(state)));
+      const count: Count = { readings: [] };
+      const payload = Buffer.from(counting(count, () => session.codec.serialize(dump(state))));
+      if (count.readings.length) return void this.#warnOfPersonal();
       if (isFaithful(state, this.#load(payload))) return payload;
     } catch (error) {
       why = `can't be dumped and loaded (${causeOf(error)})`;
     }
     session.warnOnce(`a snapshot of the schema '${schema}' isn't stored, because its state ${why}: pass dump and load`);
     return undefined;
+  }
+
+  #warnOfPersonal(): void {
+    this.loader.session.warnOnce(
+      `no snapshot of the schema '${this.options.schema}' is stored of events or a state with personal fields, ` +
+        "because forget wouldn't erase it",
+    );
   }
 
   /**

@@ -12,6 +12,7 @@ import { checkQueries } from "./committing.js";
 import { Converter } from "./converting.js";
 import type { Decider } from "./deciding.js";
 import { asEvents, type EventType, type NewEvent, type RecordedEvent, type Row } from "./events.js";
+import { marked } from "./forms.js";
 import { bareName, keyOf } from "./keys.js";
 import { filtersOf, joinTags, type Query, type Source } from "./query.js";
 import { GuardedView } from "./view.js";
@@ -69,7 +70,7 @@ function rowOf(event: NewEvent, codec: Converter, version: number, position: num
     version,
     Buffer.from(`${position}`),
     Buffer.from(due ? "$scheduled" : content.type),
-    Buffer.from(content.bytes),
+    content.forms ? marked(Buffer.from(content.bytes)) : Buffer.from(content.bytes),
     Buffer.from(codec.metadataOf(event, content)),
     Buffer.from(joinTags(tags)),
     Buffer.from(keyOf(`${position}`)),

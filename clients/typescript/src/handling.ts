@@ -12,11 +12,12 @@ import type { Held } from "./backlog.js";
 import { commit } from "./committing.js";
 import type { Consumer } from "./consumer.js";
 import { ConflictError } from "./errors.js";
-import { asEvents, type EventType, type Metadata, type RecordedEvent } from "./events.js";
+import { asEvents, type EventType, type Metadata, type RecordedEvent, type Row } from "./events.js";
 import type { Group } from "./groups.js";
 import { Loader } from "./loading.js";
 import type { Loop } from "./loops.js";
-import type { Session } from "./session.js";
+import { own } from "./redacting.js";
+import type { Enclosing, Session } from "./session.js";
 import { type Decided, GuardedView, type View } from "./view.js";
 import { alarm, now, onAbort, unlessAborted } from "./waiting.js";
 
@@ -45,10 +46,18 @@ export class Handling {
   ) {}
 
   /** Resolves to true if this delivery has acknowledged the event. */
-  run(held: Held): Promise<boolean> {
-    const { hooks, codec } = this.session;
+  async run(held: Held): Promise<boolean> {
+    const { session } = this;
+    const { hooks } = session;
     const handle = () => this.#handle(held);
-    return hooks.handling ? hooks.handling(codec.decode(held.row, this.group.key), handle) : handle();
+    if (!hooks.handling) return handle();
+    return session.enclosed(hooks.handling.bind(hooks, await this.#eventOf(held.row)) as Enclosing<boolean>, handle);
+  }
+
+  /** Decodes the event anew, since the last try may have changed its own, and its subjects may be forgotten by now. */
+  async #eventOf(row: Row): Promise<RecordedEvent> {
+    await this.session.keyring.fetchFor([row], { signal: this.loop.abandon.signal });
+    return this.session.codec.decode(row, this.group.key);
   }
 
   async #handle({ ticket, count, row }: Held): Promise<boolean> {
@@ -58,7 +67,8 @@ export class Handling {
     const loader = new Loader(session, limits);
     for (;;) {
       const view = new GuardedView(loader, session.codec);
-      const event = session.codec.decode(row, group.key); // the last try may have changed its own
+      const event = await this.#eventOf(row);
+      this.loop.cutoff.signal.throwIfAborted(); // the event has been given back meanwhile
       const events = asEvents(await this.#call(view, event, count));
       const guards = events.length || loader.confirms ? view.guards() : [];
       if (!events.length && !guards.length) return consumer.acknowledge(ticket);
@@ -68,7 +78,7 @@ export class Handling {
         await commit(session, { events, guards, metadata }, limits);
         return true;
       } catch (error) {
-        if (!(error instanceof ConflictError)) throw error;
+        if (!(error instanceof ConflictError)) throw own(error);
         // Another guard's conflict can hide that the event has gone to another worker.
         if (error.kind === "ticket" || !(await consumer.claim([ticket])).size) return false;
         if (events.length && now() >= deadline) throw error;
@@ -85,7 +95,9 @@ export class Handling {
     const [ending, stopping] = [new AbortController(), new AbortController()];
     const until = now() + handlerTimeoutMs;
     const expire = () =>
-      ending.abort(cutoff.reason ?? new DOMException(`the handler took over ${handlerTimeoutMs} ms`, "TimeoutError"));
+      ending.abort(
+        cutoff.reason ?? own(new DOMException(`the handler took over ${handlerTimeoutMs} ms`, "TimeoutError")),
+      );
     const cancels = [
       handlerTimeoutMs === Infinity ? onAbort(cutoff, expire) : alarm(() => until, cutoff, expire),
       onAbort(stop, () => stopping.abort(stop.reason)),

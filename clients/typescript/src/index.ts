@@ -11,6 +11,7 @@ export type { Fold, Snapshots } from "./folding.js";
 export type { Group } from "./groups.js";
 export type { Delivery, Handler } from "./handling.js";
 export type { CallInfo, CallOptions, ClientOptions, Hooks, Logger, RequestInfo } from "./options.js";
+export { Personal } from "./personal.js";
 export type { Batch, FollowOptions, ProjectOptions } from "./projecting.js";
 export type { Filter, Query, ScanFilter, Source } from "./query.js";
 export { type ModelOptions, type ModelStatus, ModelTimeoutError, type ReadModel } from "./read-model.js";

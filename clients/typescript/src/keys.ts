@@ -7,6 +7,9 @@ const NAMESPACE = Buffer.from("219bd637e27953e99e2beabe5d9120cc", "hex");
 const EXPLICIT = /^\{([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})\}(?=.)/is;
 const HASH_TAG = /^[^{]*\{([^}]+)\}/;
 const NAME_BYTES_MAX = 255;
+/** The category of the streams that hold the encryption keys of personal fields, and the type of their events. */
+export const KEY_CATEGORY = "sealkey";
+export const KEY_TYPE = "KeyMade";
 
 /** Returns the UUID in `{UUID}name`, or else a version 5 UUID of the hash tag or the whole name. */
 export function keyOf(stream: string): string {
@@ -22,6 +25,11 @@ export function keyOf(stream: string): string {
 export function partitionNumberOf(stream: string): number {
   const key = keyOf(stream);
   return (Number.parseInt(key.slice(19, 23) + key.charAt(24), 16) >> 2) & 0xffff;
+}
+
+/** Returns the name of the stream that holds a subject's encryption key. */
+export function keyStreamOf(subject: string): string {
+  return `${KEY_CATEGORY}-${subject}`;
 }
 
 /** Removes an explicit partition key. */

@@ -55,7 +55,14 @@ export class Loader {
     if (conflict.kind === "erased") this.#earlier = new Map();
   }
 
+  /** The keys of personal fields are fetched for each try, also those of the rows that it reuses. */
   async load(source: Source, after?: bigint): Promise<Loaded> {
+    const loaded = await this.#loadRows(source, after);
+    await this.session.keyring.fetchFor(loaded.rows, this.limits);
+    return loaded;
+  }
+
+  async #loadRows(source: Source, after?: bigint): Promise<Loaded> {
     const { contention, limits } = this;
     if (!contention) return this.#read(source, after, true);
     const name = typeof source === "string" ? source : `$${JSON.stringify([source.key, queryWords(source)])}`;

@@ -3,6 +3,8 @@
 
 import { isDeepStrictEqual, types } from "node:util";
 import { isRecord } from "./checks.js";
+import { Personal, peek } from "./personal.js";
+import { refusal } from "./redacting.js";
 
 // Matches a private field's declaration, or what a compiler makes of it for an older target.
 const PRIVATE_FIELD = /(?:^|[\s;{}])#(\w+)\s*[;=}\n]|\b_\w+\.set\(this\b|\b_*(?:privateAdd|classPrivateFieldInit\w*)\(/;
@@ -10,6 +12,12 @@ const privateFields = new WeakMap<object, string | undefined>();
 
 /** Returns the path of the first part of `given` that `back` lacks, or has changed. An undefined one may be absent. */
 export function findLoss(given: unknown, back: unknown, path: string): string | undefined {
+  if (given instanceof Personal) {
+    // The path ends here, because the names within a value may be personal too.
+    const isSame =
+      back instanceof Personal && given.subject === back.subject && !findLoss(peek(given), peek(back), path);
+    return isSame ? undefined : path;
+  }
   if (given === back || isDeepStrictEqual(given, back)) return undefined;
   const [ours, theirs] = [given, back].map((one) => (isRecord(one) || Array.isArray(one) ? one : undefined));
   // A test runner's sandbox has an Object of its own, so the names of the classes are compared.
@@ -33,12 +41,18 @@ export function refuseLosses(value: unknown, name: string): void {
 function refuseInParts(value: unknown, name: string): void {
   if (Array.isArray(value)) {
     for (const item of value) refuseLosses(item, name);
+  } else if (value instanceof Personal) {
+    try {
+      refuseLosses(peek(value), name);
+    } catch {
+      throw refusal(`JSON can't hold all of the personal value of '${name}': convert it first`);
+    }
   } else if (isRecord(value)) {
     const hidden = privateFieldOf(Object.getPrototypeOf(value));
-    if (hidden) throw new TypeError(`JSON can't hold ${hidden} of '${name}': use a plain object, or add a toJSON`);
+    if (hidden) throw refusal(`JSON can't hold ${hidden} of '${name}': use a plain object, or add a toJSON`);
     for (const key of Object.keys(value)) refuseLosses(value[key], key);
   } else if (!isKept(value)) {
-    throw new TypeError(`JSON can't hold the value of '${name}': convert it first`);
+    throw refusal(`JSON can't hold the value of '${name}': convert it first`);
   }
 }
 

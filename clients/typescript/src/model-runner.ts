@@ -16,7 +16,9 @@ import type { Loop } from "./loops.js";
 import { type ModelRow, type ModelTable, NEW, skippedIn } from "./model-table.js";
 import { Tears } from "./model-tears.js";
 import { BLOCK_MS, PAGE_EVENTS } from "./reading.js";
-import { type Erasure, positionOf, type Selection } from "./selection.js";
+import { classOf, framesOf, inspected, isOwn, own } from "./redacting.js";
+import { asPosition } from "./resp.js";
+import { type Erasure, type Forgotten, positionOf, type Selection } from "./selection.js";
 import { isOutage, type Session } from "./session.js";
 import type { SqlDatabase } from "./sql-database.js";
 import type { Driver } from "./sql-drivers.js";
@@ -37,11 +39,14 @@ const STANDBY_MS = 1000;
 /** PostgreSQL's code for a statement in a transaction in which an earlier one has failed. */
 const ALREADY_FAILED = "25P02";
 const TORN = "a handler has committed a part of a batch, or hasn't awaited a query: correct it, and call reset";
+const MUST_FORGET = "its tables may have personal values: give this instance `secrets` and `forget` too, or call reset";
+const HANDLER_OF = { event: "apply", erasure: "erase", forgotten: "forget" };
 
 export interface Handlers {
   setup(sql: object): unknown;
   apply(sql: object, event: RecordedEvent): unknown;
   erase(sql: object, erasure: Erasure): unknown;
+  forget?(sql: object, subject: string): unknown;
 }
 
 /** What all uses of one read model share. */
@@ -53,10 +58,10 @@ export interface Model {
   stallMs: number;
 }
 
-/** One call of a handler. `index` is that of its event in the page, and `setup` has no `item`. */
+/** One call of a handler. `index` is that of its event in the page, or of the next event. `setup` has no `item`. */
 interface Call {
   index: number;
-  item?: RecordedEvent | Erasure;
+  item?: RecordedEvent | Erasure | Forgotten;
   step: Step;
 }
 
@@ -117,17 +122,23 @@ export class ModelRunner {
   async #follow(driver: Driver): Promise<void> {
     const { session, selection, table } = this.model;
     const stop = this.loop.stop.signal;
+    const forgets = this.handlers.forget !== undefined;
     if (driver.kind === "shared sqlite" && Object.values(this.handlers).some(isAsyncFunction)) {
       throw new Misuse(MUST_NOT_WAIT);
     }
     while (!stop.aborted) {
       await this.#tears.write(driver);
       const row = await table.read(driver, stop);
-      if (row?.isTorn) throw new Error(TORN);
+      if (row?.isTorn) throw own(new Error(TORN));
+      if (row?.forgets && !forgets) throw new Misuse(`${table.name} has run with a forget handler, so ${MUST_FORGET}`);
+      if (row && forgets && !row.forgets) {
+        await this.#change(driver, table.on(driver).setForgets());
+        continue;
+      }
       if (row) await this.#advance(driver, row);
       else {
         await selection.confirm(session, "0", stop); // a filter that the store refuses must not get the name
-        await this.#change(driver, table.on(driver).insert());
+        await this.#change(driver, table.on(driver).insert(forgets));
       }
     }
   }
@@ -161,20 +172,25 @@ export class ModelRunner {
   /** Waits a while for a page that needs a handler, so that the row isn't written for each page that doesn't. */
   async #fetch(row: ModelRow): Promise<Batch> {
     const { session, selection, table } = this.model;
-    const { apply, erase } = this.handlers;
+    const { apply, erase, forget } = this.handlers;
     const limits = { signal: this.loop.stop.signal, isUnpooled: true };
     const skipped = skippedIn(row);
     const calls: Call[] = [];
     let [to, size] = [row.checkpoint, 0];
     for (let [leftMs, until] = [BLOCK_MS, now() + BLOCK_MS]; !calls.length && leftMs > 0; leftMs = until - now()) {
       const words = ["COUNT", this.#count, "BLOCK", Math.ceil(leftMs), "WHOLE", "READER", table.name];
-      const page = await selection.scan(session, to, words, limits);
+      const page = await selection.forgetting(row.forgets).scan(session, to, words, limits);
+      await session.keyring.fetchFor(page.events, limits);
       [to, size] = [`${page.checkpoint}`, page.events.length];
       for (const [index, stored] of page.events.entries()) {
         for (const item of selection.itemsOf(session.codec.decode(stored, selection.key))) {
           if (!isWanted(item, skipped)) continue;
           calls.push({ index, item, step: (sql) => (item.kind === "event" ? apply(sql, item) : erase(sql, item)) });
         }
+      }
+      for (const item of page.forgotten) {
+        const index = page.events.findLastIndex((stored) => asPosition(stored[1]) < item.position) + 1;
+        calls.push({ index, item, step: (sql) => forget?.(sql, item.subject) });
       }
     }
     return { calls, to, size };
@@ -222,15 +238,18 @@ export class ModelRunner {
     const failedAt = isEventsFault ? culprit.position : undefined;
     // After a lost connection, this statement fails too, so that no event is blamed.
     await this.#change(driver, this.model.table.on(driver).fail(row, classOf(error), failedAt));
-    const handler = !call ? "a batch" : !item ? "setup" : item.kind === "event" ? "apply" : "erase";
+    const handler = !call ? "a batch" : !item ? "setup" : HANDLER_OF[item.kind];
     const positions = call ? "" : items.flatMap((one) => (one.kind === "event" ? one.position : [])).join(", ");
     const place = item
       ? ` on ${item.stream} at position ${item.position}`
       : positions && ` with the events at ${positions}`;
     const hint = isSwallowed ? ", because a handler has swallowed an error" : "";
-    throw new BatchError(`${handler} has failed${place}${hint}: ${outline(error, handler === "setup")}`, {
-      cause: error,
-    });
+    throw new BatchError(
+      `${handler} has failed${place}${hint}: ${outline(error, handler === "setup" && this.#mayQuote(error))}`,
+      {
+        cause: error,
+      },
+    );
   }
 
   /** Waits while another instance moves the row. `error` is that of the fence. */
@@ -249,7 +268,15 @@ export class ModelRunner {
     const title = `the read model ${table.name}`;
     if (error instanceof BatchError) session.logger.error(`${title} waits: ${error.message}`, error.cause);
     else if (error instanceof RestoredError) session.logger.error(`${title} waits for reset: ${error.text}`, error);
-    else session.logger.warn(`${title} waits: ${isOutage(error) ? error.message : outline(error, true)}`, error);
+    else
+      session.logger.warn(
+        `${title} waits: ${isOutage(error) ? error.message : outline(error, this.#mayQuote(error))}`,
+        error,
+      );
+  }
+
+  #mayQuote(error: unknown): boolean {
+    return !this.model.session.keyring.hasSecret || isOwn(error);
   }
 }
 
@@ -267,11 +294,6 @@ function isMisuse(error: unknown): boolean {
   return inspected(() => error instanceof Misuse) ?? false;
 }
 
-function classOf(error: unknown): string {
-  const name = inspected(() => (error as object).constructor.name.replace(/[^\w.@-]/g, "_").slice(0, 64));
-  return name || "unknown";
-}
-
 function codeOf(error: unknown): string | undefined {
   return inspected(() => /^\w{1,40}$/.exec((error as { code?: string }).code ?? "")?.[0]);
 }
@@ -279,24 +301,8 @@ function codeOf(error: unknown): string | undefined {
 /** Describes an error by its class, its code, and its message or else the place where it was thrown. */
 function outline(error: unknown, withMessage: boolean): string {
   const details = inspected(() => {
-    const { message, stack = "" } = error as Error;
-    if (withMessage || error instanceof TransactionEndedError) return message && `(${message})`;
-    const start = stack.indexOf(message);
-    return start < 0
-      ? ""
-      : stack
-          .slice(start + message.length)
-          .match(/\n +at .*/g)
-          ?.join("");
+    const { message } = error as Error;
+    return withMessage || error instanceof TransactionEndedError ? message && `(${message})` : framesOf(error);
   });
   return [classOf(error), codeOf(error), details].filter(Boolean).join(" ");
-}
-
-/** An application can throw anything, also a value that throws when it is looked at. */
-function inspected<T>(look: () => T): T | undefined {
-  try {
-    return look();
-  } catch {
-    return undefined;
-  }
 }

@@ -3,7 +3,8 @@
 // The row is the model's only state. Its `checkpoint` is NEW until `setup` has run, and then the store's checkpoint up
 // to which the tables are complete. Within a batch's transaction it is a random mark, so a mark that others can see
 // means that a handler has committed half a batch: the model is torn. So it is if a handler's query has come after the
-// commit. `source` is a hash of the model's filter.
+// commit. `source` is a hash of the model's filter. `forgets` is set once an instance with the handler `forget` has
+// started, since one without it would pass forgotten subjects and leave their values in the tables.
 //
 // In PostgreSQL, every statement names the connection's current schema. Otherwise `search_path` could lead two
 // deployments, each with tables of its own, to one row. In SQLite they name `main`, because of attached files.
@@ -11,6 +12,7 @@
 // The statements have no parameters, whose syntax differs between drivers. `quoted` admits only harmless text.
 
 import { createHash, randomBytes } from "node:crypto";
+import { own } from "./redacting.js";
 import type { Selection } from "./selection.js";
 import type { Driver } from "./sql-drivers.js";
 import { Misuse } from "./transacting.js";
@@ -18,12 +20,12 @@ import { Misuse } from "./transacting.js";
 export const NEW = "new";
 const MARK = "torn-";
 const SHAPE = `(name varchar(64) PRIMARY KEY, source varchar(64),
-  checkpoint varchar(128), moved_ms bigint, failure varchar(128), failed_at bigint, skipped text)`;
+  checkpoint varchar(128), moved_ms bigint, failure varchar(128), failed_at bigint, skipped text, forgets integer)`;
 const LATER_SCHEMAS = `SELECT quote_ident(nspname) AS schema FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
   WHERE relname = 'sierradb_models' AND nspname = ANY(current_schemas(false)) AND nspname <> current_schema()
   AND has_table_privilege(pg_class.oid, 'SELECT')`;
 // Some drivers would round a position to a double.
-const COLUMNS = "source, checkpoint, moved_ms, failure, CAST(failed_at AS text) AS failed_at, skipped";
+const COLUMNS = "source, checkpoint, moved_ms, failure, CAST(failed_at AS text) AS failed_at, skipped, forgets";
 
 export interface ModelRow {
   checkpoint: string;
@@ -33,6 +35,7 @@ export interface ModelRow {
   failedAt?: bigint;
   /** The positions of the skipped events, each after a space. */
   skipped: string;
+  forgets: boolean;
 }
 
 export class ModelTable {
@@ -78,11 +81,12 @@ export class ModelTable {
       failure: (row.failure as string | null) ?? undefined,
       failedAt: row.failed_at ? BigInt(`${row.failed_at}`) : undefined,
       skipped: `${row.skipped ?? ""}`,
+      forgets: Boolean(row.forgets),
     };
   }
 
-  insert(): string {
-    const values = `'${this.name}', '${this.source}', '${NEW}', 0, NULL, NULL, ''`;
+  insert(forgets: boolean): string {
+    const values = `'${this.name}', '${this.source}', '${NEW}', 0, NULL, NULL, '', ${forgets ? 1 : "NULL"}`;
     return `INSERT INTO ${this.table} VALUES (${values}) ON CONFLICT DO NOTHING`;
   }
 
@@ -95,6 +99,10 @@ export class ModelTable {
     const moved = `checkpoint = ${quoted(to)}, moved_ms = ${Date.now()}, failure = NULL, failed_at = NULL`;
     const undo = this.#update(`checkpoint = ${quoted(row.checkpoint)}`, mark);
     return { fence: this.#update(mark, unchanged(row)), move: this.#update(moved, mark), undo };
+  }
+
+  setForgets(): string {
+    return this.#update("forgets = 1", `source = '${this.source}'`);
   }
 
   fail(row: ModelRow, failure: string, position?: bigint): string {
@@ -117,7 +125,7 @@ export class ModelTable {
 
   reset(): string {
     const blank = `checkpoint = '${NEW}', moved_ms = ${Date.now()}, failure = NULL, failed_at = NULL, skipped = ''`;
-    return this.#update(blank, `source = '${this.source}'`);
+    return this.#update(`${blank}, forgets = NULL`, `source = '${this.source}'`);
   }
 
   /** Throws if a later schema of `search_path` has a model of this name, whose tables the handlers would reach. */
@@ -141,11 +149,11 @@ export function skippedIn({ skipped }: ModelRow): Set<bigint> {
   return new Set(skipped.match(/\d+/g)?.map(BigInt));
 }
 
-function unchanged({ checkpoint, skipped }: ModelRow): string {
-  return `checkpoint = ${quoted(checkpoint)} AND skipped = ${quoted(skipped)}`;
+function unchanged({ checkpoint, skipped, forgets }: ModelRow): string {
+  return `checkpoint = ${quoted(checkpoint)} AND skipped = ${quoted(skipped)} AND forgets ${forgets ? "= 1" : "IS NULL"}`;
 }
 
 function quoted(text: string): string {
-  if (!/^[\w.@ -]*$/.test(text)) throw new Error("sierradb_models has a malformed value: call reset");
+  if (!/^[\w.@ -]*$/.test(text)) throw own(new Error("sierradb_models has a malformed value: call reset"));
   return `'${text}'`;
 }

@@ -38,6 +38,12 @@ export interface ClientOptions<E extends EventType = EventType> {
   checks?: boolean;
   /** Without a codec, these functions turn each type's JSON from one schema version into the next. */
   upcasters?: Upcasters<E>;
+  /**
+   * Secrets of 32 bytes each, under which the keys of personal fields are stored. The first is used for new keys. With
+   * an empty list, events can be read, but their personal fields stay sealed. With a secret, logs and hooks get only
+   * the class and the stack frames of the application's errors.
+   */
+  secrets?: readonly Uint8Array[];
   hooks?: Hooks;
   /** Hears of outages and failed handlers. `console` by default. */
   logger?: Logger;

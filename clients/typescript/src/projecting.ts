@@ -15,7 +15,7 @@ import { withJson } from "./json.js";
 import type { ScanFilter } from "./query.js";
 import { BLOCK_MS, exactly, PAGE_EVENTS, type Page } from "./reading.js";
 import { asMap, type Word } from "./resp.js";
-import { type Erasure, positionOf, Selection } from "./selection.js";
+import { type Erasure, positionOf, type Selected, Selection } from "./selection.js";
 import type { Session } from "./session.js";
 import { now, sleepUntil } from "./waiting.js";
 
@@ -50,6 +50,11 @@ export interface FollowOptions {
  */
 export interface Batch<E extends EventType = EventType> {
   items: (RecordedEvent<E> | Erasure)[];
+  /**
+   * The subjects whose keys this batch erases, whatever the filter. Remove their values after applying the items. It is
+   * empty unless the client has the option `secrets`.
+   */
+  forgotten: string[];
   after: string;
   checkpoint: string;
   /** The checkpoint's position, to compare with that of an append. */
@@ -71,10 +76,15 @@ export async function* follow(
   try {
     while (!signal.aborted) {
       const command = ["ESCAN", stream, next, "+", "COUNT", PAGE_EVENTS, "BLOCK", BLOCK_MS, ...STREAM_FIELDS] as const;
-      const reply = await session
+      const rows = await session
         .ask(command, { stream, signal, isUnpooled: true })
+        .then(async (reply) => {
+          const { events } = asMap<Page>(reply);
+          await session.keyring.fetchFor(events, { signal });
+          return events;
+        })
         .catch((error) => waitOut(session, `the subscription to ${stream}`, error, signal));
-      for (const row of reply ? asMap<Page>(reply).events : []) {
+      for (const row of rows ?? []) {
         if (signal.aborted) return;
         next = row[0] + 1;
         yield session.codec.decode(row, stream);
@@ -101,7 +111,7 @@ export async function* project(
 ): AsyncGenerator<Batch, void> {
   const { follow = true, erasures = true, name, wholeTransactions } = options;
   let { after = "0" } = options;
-  const selection = new Selection(key, options, Boolean(erasures));
+  const selection = new Selection(key, options, Boolean(erasures), session.keyring.isConfigured);
   if (typeof after !== "string" || !/^(now$|\d+(@|$))/.test(after)) {
     throw new TypeError(`expected a batch's checkpoint, which is a string, "0" for the start, or "now", not ${after}`);
   }
@@ -114,12 +124,14 @@ export async function* project(
   let isCaughtUp = false;
 
   /** Returns nothing after an abort, or after a pause in an outage. */
-  async function scan(count: number, blocks: boolean): Promise<Page | undefined> {
+  async function scan(count: number, blocks: boolean): Promise<Selected | undefined> {
     const limits = blocks ? { signal, isUnpooled: true } : { signal, deadline: session.deadline() };
     try {
       if (checkpoint === "now") checkpoint = `${await session.ask(["EPOSITION"], limits)}`;
       const paging = ["COUNT", count, ...(blocks ? ["BLOCK", BLOCK_MS] : [])];
-      return await selection.scan(session, checkpoint, [...paging, ...words], limits);
+      const page = await selection.scan(session, checkpoint, [...paging, ...words], limits);
+      await session.keyring.fetchFor(page.events, limits);
+      return page;
     } catch (error) {
       if (!follow && !signal.aborted) throw error;
       return waitOut(session, `the projection of ${key}`, error, signal);
@@ -137,7 +149,8 @@ export async function* project(
       isCaughtUp = !page.has_more;
       const items: Batch["items"] = [];
       for (const row of page.events) items.push(...selection.itemsOf(session.codec.decode(row, key)));
-      yield withJson({ items, after, checkpoint, position, isCaughtUp });
+      const forgotten = page.forgotten.map(({ subject }) => subject);
+      yield withJson({ items, forgotten, after, checkpoint, position, isCaughtUp });
       after = checkpoint;
     }
     if (name) await scan(0, false); // tells the server that the last batch is done

@@ -2,8 +2,8 @@
 //
 // `start` runs an instance, which calls the handlers. The other methods need only the model's row in the database, and
 // the store. So they work in any process, and tell the truth when every instance is dead. The row's checkpoint is the
-// position in the global order up to which the tables are complete. An item is an event or an erasure that the model
-// wants, and the lag is the age of the first one after that checkpoint.
+// position in the global order up to which the tables are complete. An item is an event, an erasure or a forgotten
+// subject that the model wants, and the lag is the age of the first one after that checkpoint.
 
 import { isGeneratorFunction } from "node:util/types";
 import { atLeast, known } from "./checks.js";
@@ -15,7 +15,7 @@ import type { CallOptions } from "./options.js";
 import type { ScanFilter } from "./query.js";
 import { PAGE_EVENTS } from "./reading.js";
 import { asPosition, type Text } from "./resp.js";
-import { type Erasure, positionOf, Selection } from "./selection.js";
+import { type Erasure, type Forgotten, positionOf, Selection } from "./selection.js";
 import type { Session } from "./session.js";
 import { SqlDatabase } from "./sql-database.js";
 import type { Driver } from "./sql-drivers.js";
@@ -30,7 +30,7 @@ const GRACE_MS = 2000;
 const STALL_MS_MAX = 2 ** 31 - 1;
 /** From here on, a position is a time in nanoseconds. The events of older servers have lower ones. */
 const FIRST_TIMED = 2n ** 57n;
-const OPTIONS = ["key", "types", "tags", "match", "stallMs", "setup", "apply", "erase"];
+const OPTIONS = ["key", "types", "tags", "match", "stallMs", "setup", "apply", "erase", "forget"];
 
 /** Handlers may run again, so they must change nothing but the database, and only through `sql`. */
 export interface ModelOptions<E extends EventType, Sql> extends ScanFilter {
@@ -43,6 +43,8 @@ export interface ModelOptions<E extends EventType, Sql> extends ScanFilter {
   apply?: (sql: Sql, event: RecordedEvent<E>) => unknown;
   /** Deletes what the model has taken from the erased events. It may find no rows. */
   erase?: (sql: Sql, erasure: Erasure) => unknown;
+  /** Removes a forgotten subject's personal values, after a batch's other items. A client with a secret needs it. */
+  forget?: (sql: Sql, subject: string) => unknown;
 }
 
 export interface ModelStatus {
@@ -79,15 +81,18 @@ export class ReadModel {
 
   /** Use `Client.readModel`. */
   constructor(session: Session, name: string, connect: () => unknown, options: ModelOptions<never, never>) {
-    const { key = "$all", stallMs = 30_000, setup, apply, erase } = known("options", options, OPTIONS);
+    const { key = "$all", stallMs = 30_000, setup, apply, erase, forget } = known("options", options, OPTIONS);
     if (typeof connect !== "function") {
       throw new TypeError("expected a function that returns a connection, such as () => pool.connect()");
     }
     if (atLeast(1, "stallMs", stallMs) > STALL_MS_MAX) throw new RangeError(`stallMs must be at most ${STALL_MS_MAX}`);
+    if (forget !== undefined && !session.keyring.isConfigured) {
+      throw new TypeError("a read model with forget needs a client with the option `secrets`");
+    }
     const selection = new Selection(key, options);
     const [table, database] = [ModelTable.of(name, selection), new SqlDatabase(connect, stallMs)];
     this.#model = { session, database, table, selection, stallMs };
-    this.#handlers = { setup, apply, erase } as Partial<Handlers>;
+    this.#handlers = { setup, apply, erase, ...(forget !== undefined && { forget }) } as Partial<Handlers>;
   }
 
   /**
@@ -100,6 +105,9 @@ export class ReadModel {
       if (typeof handler !== "function" || isGeneratorFunction(handler)) {
         throw new TypeError(`a read model needs setup, apply and erase as plain or async functions: check ${name}`);
       }
+    }
+    if (this.#model.session.keyring.hasSecret && !this.#handlers.forget) {
+      throw new TypeError("a read model of a client with a secret needs forget, which removes a subject's values");
     }
     const loop = this.#model.session.loops.begin(true, signal);
     try {
@@ -143,7 +151,7 @@ export class ReadModel {
     const checkpoint = row.checkpoint === NEW ? "0" : row.checkpoint;
     const position = positionOf(checkpoint);
     try {
-      const lagMs = await this.#lagAfter(checkpoint, skippedIn(row), signal);
+      const lagMs = await this.#lagAfter({ ...row, checkpoint }, signal);
       const isStalled = Math.min(lagMs, Date.now() - row.movedMs) > stallMs;
       const state = failure
         ? "failing"
@@ -224,35 +232,38 @@ export class ReadModel {
   }
 
   /** Returns the age of the first item after the checkpoint, or 0 if there is none. */
-  async #lagAfter(checkpoint: string, skipped: Set<bigint>, signal?: AbortSignal): Promise<number> {
-    const [first] = await this.#waitingAfter(checkpoint, skipped, false, signal);
+  async #lagAfter(row: ModelRow, signal?: AbortSignal): Promise<number> {
+    const [first] = await this.#waitingAfter(row, false, signal);
     if (!first) return 0;
-    const storedMs = first.position >= FIRST_TIMED ? Number(first.position / 1_000_000n) : +first.timestamp;
+    const isTimed = first.kind === "forgotten" || first.position >= FIRST_TIMED;
+    const storedMs = isTimed ? Number(first.position / 1_000_000n) : +first.timestamp;
     return Math.max(Date.now() - storedMs, 1);
   }
 
   /** Returns the positions of a failing transaction's events, unless the row blames one or an erasure is among them. */
   async #suspectsOf(row: ModelRow, signal?: AbortSignal): Promise<bigint[]> {
     if (!row.failure || row.failedAt || row.isTorn || row.checkpoint === NEW) return [];
-    const events = await this.#waitingAfter(row.checkpoint, skippedIn(row), true, signal);
-    return events.some(({ stream }) => stream === "$deletions") ? [] : events.map(({ position }) => position);
+    const events = await this.#waitingAfter(row, true, signal);
+    return events.some(({ kind, stream }) => kind === "forgotten" || stream === "$deletions")
+      ? []
+      : events.map(({ position }) => position);
   }
 
-  /** Returns the first events after the checkpoint that have items. If `isWhole`, they are those of one transaction. */
-  async #waitingAfter(
-    start: string,
-    skipped: Set<bigint>,
-    isWhole: boolean,
-    signal?: AbortSignal,
-  ): Promise<RecordedEvent[]> {
-    const { session, selection } = this.#model;
-    for (let [checkpoint, count] = [start, 1]; ; count = Math.min(2 * count, PAGE_EVENTS)) {
+  /**
+   * Returns the first events after the checkpoint that have items, and the subjects that were forgotten among them. If
+   * `isWhole`, the events are those of one transaction.
+   */
+  async #waitingAfter(row: ModelRow, isWhole: boolean, signal?: AbortSignal): Promise<(RecordedEvent | Forgotten)[]> {
+    const { session } = this.#model;
+    const [selection, skipped] = [this.#model.selection.forgetting(row.forgets), skippedIn(row)];
+    for (let [checkpoint, count] = [row.checkpoint, 1]; ; count = Math.min(2 * count, PAGE_EVENTS)) {
       const words = isWhole ? ["COUNT", 1, "WHOLE"] : ["COUNT", count];
       const page = await selection.scan(session, checkpoint, words, { signal, deadline: session.deadline() });
       const events = page.events
-        .map((row) => session.codec.decode(row, selection.key))
+        .map((stored) => session.codec.decode(stored, selection.key))
         .filter((event) => selection.itemsOf(event).some((item) => isWanted(item, skipped)));
-      if (events.length || !page.has_more) return events;
+      const waiting = [...events, ...page.forgotten].sort((a, b) => Number(a.position - b.position));
+      if (waiting.length || !page.has_more) return waiting;
       checkpoint = `${page.checkpoint}`;
     }
   }
@@ -269,7 +280,7 @@ export class ReadModel {
   }
 }
 
-const UNSTARTED: Readonly<ModelRow> = { checkpoint: NEW, isTorn: false, movedMs: 0, skipped: "" };
+const UNSTARTED: Readonly<ModelRow> = { checkpoint: NEW, isTorn: false, movedMs: 0, skipped: "", forgets: false };
 
 function checkPosition(position: bigint): bigint {
   if (typeof position === "bigint" && position >= 0n && position < 2n ** 63n) return position;

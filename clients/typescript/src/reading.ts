@@ -126,18 +126,17 @@ export class Cursor {
   }
 }
 
-export function read(
-  session: Session,
-  source: Source,
-  options: ReadOptions & Limits,
-): AsyncGenerator<RecordedEvent, void> {
+/** With `skipsKeys`, the caller does without the data of events that have personal fields. */
+type Reading = ReadOptions & Limits & { skipsKeys?: boolean };
+
+export function read(session: Session, source: Source, options: Reading): AsyncGenerator<RecordedEvent, void> {
   return flatten(pages(session, source, options), (row) => {
     options.signal?.throwIfAborted();
     return session.codec.decode(row, source);
   });
 }
 
-async function* pages(session: Session, source: Source, options: ReadOptions & Limits): AsyncGenerator<Row[], void> {
+async function* pages(session: Session, source: Source, options: Reading): AsyncGenerator<Row[], void> {
   const cursor = new Cursor(session, source, options);
   let ahead: Promise<Row[] | undefined> | undefined;
   while (ahead || cursor.hasMore) {
@@ -146,12 +145,17 @@ async function* pages(session: Session, source: Source, options: ReadOptions & L
     // The next page is prefetched, with one try. If that fails, it is read again with a new deadline, because the
     // application may take any time over the current rows.
     ahead = cursor.hasMore ? cursor.page({ stop: AbortSignal.abort() }).catch(() => undefined) : undefined;
+    // Keys aren't prefetched, so a page that has waited doesn't show a subject who was forgotten meanwhile.
+    if (!options.skipsKeys)
+      await session.keyring.fetchFor(rows, { deadline: options.deadline, signal: options.signal });
     yield rows;
   }
 }
 
 export async function lastEvent(session: Session, stream: string, limits: Limits): Promise<RecordedEvent | undefined> {
-  return (await read(session, stream, { ...limits, backwards: true, limit: 1 }).next()).value ?? undefined;
+  return (
+    (await read(session, stream, { ...limits, backwards: true, limit: 1, skipsKeys: true }).next()).value ?? undefined
+  );
 }
 
 /** Converts `after` to a bigint. A position in a double is rounded, so a read from it would skip or repeat events. */

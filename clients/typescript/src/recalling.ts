@@ -77,7 +77,9 @@ export async function eventsOf(
   signal?: AbortSignal,
 ): Promise<RecordedEvent[]> {
   if (!recordedAt) throw new TypeError("only a command that has stored events, now or before, can return them");
-  return (await find(session, recordedAt, scope, Infinity, { signal })).map((row) => session.codec.decode(row, scope));
+  const rows = await find(session, recordedAt, scope, Infinity, { signal });
+  await session.keyring.fetchFor(rows, { signal });
+  return rows.map((row) => session.codec.decode(row, scope));
 }
 
 /**

@@ -4,12 +4,16 @@
 // The server filters the events, and merges in the records of its deletion log. Nothing tells the type or the tags that
 // an erased event had, so an erasure is dropped only for its stream's name. A checkpoint is a position in the global
 // order, an @, and the id of the store's history, by which the server notices a restore.
+//
+// A subject is forgotten when version 0 of its key's stream is erased. A category gets only its own streams' erasures, so
+// those of the keys are read from their category, over the same positions.
 
-import { ALL_FIELDS, type RecordedEvent } from "./events.js";
+import { ALL_FIELDS, eventOf, type RecordedEvent, type Row } from "./events.js";
 import { withJson } from "./json.js";
-import { bareName } from "./keys.js";
+import { bareName, KEY_CATEGORY, keyStreamOf } from "./keys.js";
+import { isSubject } from "./personal.js";
 import { isOrdered, type ScanFilter, scanFilterWords } from "./query.js";
-import type { Page } from "./reading.js";
+import { PAGE_EVENTS, type Page } from "./reading.js";
 import { asMap, type Word, wantingText } from "./resp.js";
 import type { RequestOptions, Session } from "./session.js";
 
@@ -23,6 +27,22 @@ export interface Erasure {
   position: bigint;
 }
 
+/** The erasure of a subject's key. */
+export interface Forgotten {
+  kind: "forgotten";
+  subject: string;
+  stream: string;
+  position: bigint;
+}
+
+/** A page, with the subjects that were forgotten within its positions, each once. */
+export interface Selected extends Page {
+  forgotten: Forgotten[];
+}
+
+// The filter keeps the keys themselves out. The deletion log passes any filter.
+const KEY_ERASURES = ["COUNT", PAGE_EVENTS, ...ALL_FIELDS, "DELETIONS", "EVENT", 1, "Deleted"];
+
 export class Selection {
   readonly #words: Word[];
   /** The literal beginning of each pattern. */
@@ -32,17 +52,28 @@ export class Selection {
     readonly key: string,
     readonly filter: ScanFilter,
     private readonly erasures = true,
+    private readonly forgets = false,
   ) {
     if (!isOrdered(key)) throw new TypeError(`a projection reads $all, $ce-NAME, $et-TYPE or $tag-TAG, not '${key}'`);
     if (/^\$\w+-$/.test(key)) throw new TypeError(`the key ${key} lacks a name: add a category, a type or a tag`);
-    this.#words = [...ALL_FIELDS, ...(erasures ? ["DELETIONS"] : []), ...scanFilterWords(filter)];
+    const hasDeletions = erasures || (forgets && !key.startsWith("$ce-"));
+    this.#words = [...ALL_FIELDS, ...(hasDeletions ? ["DELETIONS"] : []), ...scanFilterWords(filter)];
     this.#prefixes = filter.match?.length ? filter.match.map((pattern) => pattern.replace(/[*?[\\].*/s, "")) : [""];
   }
 
+  /** Returns the same selection, which does or doesn't find the forgotten subjects. */
+  forgetting(forgets: boolean): Selection {
+    return forgets === this.forgets ? this : new Selection(this.key, this.filter, this.erasures, forgets);
+  }
+
   /** Reads the page after a checkpoint. `words` are further options of ESCAN. */
-  async scan(session: Session, checkpoint: string, words: Word[], limits: RequestOptions): Promise<Page> {
+  async scan(session: Session, checkpoint: string, words: Word[], limits: RequestOptions): Promise<Selected> {
     const command = wantingText(["ESCAN", this.key, "-", "+", "AFTER", checkpoint, ...words, ...this.#words]);
-    return asMap(await session.ask(command, limits));
+    const page = asMap<Page>(await session.ask(command, limits));
+    if (!this.forgets) return { ...page, forgotten: [] };
+    const end = positionOf(`${page.checkpoint}`);
+    const rows = this.key.startsWith("$ce-") ? await keyErasures(session, checkpoint, end, limits) : page.events;
+    return { ...page, forgotten: forgottenIn(rows) };
   }
 
   /**
@@ -70,6 +101,32 @@ export class Selection {
 
 export function positionOf(checkpoint: string): bigint {
   return BigInt(checkpoint.replace(/@.*/, ""));
+}
+
+/** Reads the deletion log of the keys' streams, after a checkpoint and up to the position `end`. */
+async function keyErasures(session: Session, after: string, end: bigint, limits: RequestOptions): Promise<Row[]> {
+  const rows: Row[] = [];
+  for (let checkpoint = after; positionOf(checkpoint) < end; ) {
+    const command = wantingText(["ESCAN", `$ce-${KEY_CATEGORY}`, "-", end, "AFTER", checkpoint, ...KEY_ERASURES]);
+    const page = asMap<Page>(await session.ask(command, limits));
+    rows.push(...page.events);
+    if (!page.has_more) break;
+    checkpoint = `${page.checkpoint}`;
+  }
+  return rows;
+}
+
+function forgottenIn(rows: Row[]): Forgotten[] {
+  const found = new Map<string, Forgotten>();
+  for (const row of rows) {
+    if (`${row[9]}` !== "$deletions") continue;
+    for (const { stream, below, versions, position } of erasuresIn(eventOf(row, ""))) {
+      const subject = stream.slice(keyStreamOf("").length);
+      const isKey = stream === keyStreamOf(subject) && isSubject(subject) && (below > 0 || versions.includes(0));
+      if (isKey && !found.has(subject)) found.set(subject, { kind: "forgotten", subject, stream, position });
+    }
+  }
+  return [...found.values()];
 }
 
 /**

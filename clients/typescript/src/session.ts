@@ -11,18 +11,21 @@
 // the client's running workers, projections and subscriptions.
 
 import { inspect } from "node:util";
+import { Secrets } from "./boxes.js";
 import { atLeast } from "./checks.js";
 import { Failure } from "./connection.js";
 import { Converter } from "./converting.js";
 import { parseEndpoint } from "./endpoint.js";
 import type { TagProgress } from "./erasing.js";
 import { ConflictError, RefusedError, RestoredError, UnavailableError, UnknownOutcomeError } from "./errors.js";
+import { Keyring } from "./keyring.js";
 import { HeldUp } from "./lane.js";
 import { Loops } from "./loops.js";
 import { Misses } from "./misses.js";
 import type { Gate, Node } from "./node.js";
 import type { CallOptions, ClientOptions, Hooks, Logger } from "./options.js";
 import { Place, type Traffic } from "./places.js";
+import { redact, redactedFor } from "./redacting.js";
 import type { Command } from "./resp.js";
 import { Router } from "./router.js";
 import { now, sleepUntil } from "./waiting.js";
@@ -68,9 +71,12 @@ export interface RequestOptions extends Limits {
   gate?: Gate;
 }
 
+export type Enclosing<T> = (next: () => Promise<T>) => Promise<T>;
+
 /** What all calls of one client share. */
 export class Session {
   readonly codec: Converter;
+  readonly keyring: Keyring;
   readonly hooks: Hooks;
   readonly logger: Logger;
   readonly loops = new Loops();
@@ -87,9 +93,25 @@ export class Session {
     const endpoints = urls.flatMap((text) => text.match(/\S+/g) ?? []).map((url) => parseEndpoint(url, options));
     this.#router = new Router(endpoints, options.routes ?? true, this.#closed.signal);
     this.#timeoutMs = atLeast(0, "timeoutMs", options.timeoutMs ?? 30_000);
+    this.keyring = new Keyring(this, options.secrets === undefined ? undefined : new Secrets(options.secrets));
     this.codec = new Converter(options, (text) => this.warnOnce(text));
     this.hooks = options.hooks ?? {};
-    this.logger = options.logger ?? CONSOLE;
+    const logger = options.logger ?? CONSOLE;
+    const redacting =
+      (level: keyof Logger) =>
+      (message: string, ...errors: unknown[]) =>
+        logger[level](message, ...errors.map(redact));
+    this.logger = this.keyring.hasSecret ? { warn: redacting("warn"), error: redacting("error") } : logger;
+  }
+
+  /** Returns an error as it may be logged or stored. With a secret, the application's errors lose their text. */
+  shown(error: unknown): unknown {
+    return this.keyring.hasSecret ? redact(error) : error;
+  }
+
+  /** Calls a hook that encloses `next`, and that may trace its error. */
+  enclosed<T>(hook: Enclosing<T>, next: () => Promise<T>): Promise<T> {
+    return this.keyring.hasSecret ? redactedFor(hook, next) : hook(next);
   }
 
   /** Returns the deadline of a call that begins now. */
@@ -236,7 +258,7 @@ export class Session {
     try {
       await this.hooks.onRequest?.({ command, address, durationMs: now() - begun, error });
     } catch (thrown) {
-      this.logger.error(`the hook onRequest has failed: ${describe(thrown)}`, thrown);
+      this.logger.error(`the hook onRequest has failed: ${describe(this.shown(thrown))}`, thrown);
     }
   }
 

@@ -9,6 +9,7 @@
 // calls, whose changes are missing from the batch. So a late call before COMMIT rolls the batch back, and one after a
 // commit tears the model. After a rollback, it has no effect.
 
+import { own } from "./redacting.js";
 import { onAbort, unlessAborted } from "./waiting.js";
 
 export type Step = string | ((sql: object) => unknown);
@@ -50,7 +51,12 @@ export interface Rollback {
 }
 
 /** A mistake in the application's code, which no retry would mend. */
-export class Misuse extends TypeError {}
+export class Misuse extends TypeError {
+  constructor(message: string, options?: ErrorOptions) {
+    super(message, options);
+    own(this);
+  }
+}
 
 /** A statement has found its row in another state than it expected. */
 export class RowChangedError extends Error {
@@ -60,6 +66,11 @@ export class RowChangedError extends Error {
 export class TransactionEndedError extends Error {
   override name = "TransactionEndedError";
   override message = "a handler must neither commit nor roll back, and must await all its queries";
+
+  constructor() {
+    super();
+    own(this);
+  }
 }
 
 export const MUST_NOT_WAIT =

@@ -227,7 +227,7 @@ class Worker {
         return await consumer.giveBack([held.ticket]);
       }
       if (!isOutage(error) && !(error instanceof RetryLater)) {
-        session.logger.error(`${group.name} has failed on ${event}: ${describe(error)}`, error);
+        session.logger.error(`${group.name} has failed on ${event}: ${describe(session.shown(error))}`, error);
       }
       await consumer.fail(held.ticket, error);
       if (isOutage(error)) throw error;

@@ -11,7 +11,7 @@ import * as sierradb from "../src/index.js";
 type Json = any;
 type Sql = Postgres | import("libsql").Database;
 /** Announces a handler's call, and resolves to its steps. */
-export type Ask = (name: string, item?: sierradb.RecordedEvent | sierradb.Erasure) => Promise<Json[]>;
+export type Ask = (name: string, item?: sierradb.RecordedEvent | sierradb.Erasure | string) => Promise<Json[]>;
 
 class SampleError extends Error {}
 
@@ -42,7 +42,7 @@ export async function runModel(db: sierradb.Client, request: Json, options: Json
 }
 
 function define(db: sierradb.Client, [handle, name, [kind, address]]: Json, options: Json): void {
-  const { key, types, tags, match, stall, handlers = true } = options;
+  const { key, types, tags, match, stall, forgets, handlers = true } = options;
   const make = (ask?: Ask) =>
     db.readModel(name, () => connect(kind, address), {
       ...{ key, types, tags, match, stallMs: stall && 1000 * stall },
@@ -51,6 +51,7 @@ function define(db: sierradb.Client, [handle, name, [kind, address]]: Json, opti
           setup: async (sql: Sql) => take(sql, await ask("setup")),
           apply: async (sql: Sql, event: sierradb.RecordedEvent) => take(sql, await ask("apply", event), event),
           erase: async (sql: Sql, erasure: sierradb.Erasure) => take(sql, await ask("erase", erasure)),
+          ...(forgets && { forget: async (sql: Sql, subject: string) => take(sql, await ask("forget", subject)) }),
         }),
     });
   models.set(handle, make());

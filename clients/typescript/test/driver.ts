@@ -13,6 +13,7 @@ import type { InMemorySpanExporter } from "@opentelemetry/sdk-trace-node";
 import * as sierradb from "../src/index.js";
 import { tracingHooks } from "../src/opentelemetry.js";
 import { runModel } from "./driver-models.js";
+import { built, builtWithCodec, codecFor, lineOf } from "./driver-personal.js";
 import { faulty } from "./faulty.js";
 import { codecOf, Payments } from "./payments.js";
 
@@ -25,12 +26,15 @@ const ERRORS = [
   ["unknown", sierradb.UnknownOutcomeError],
   ["restored", sierradb.RestoredError],
   ["refused", sierradb.RefusedError],
+  ["forgotten", sierradb.ForgottenError],
   ["undecodable", sierradb.DecodingError],
   ["missing", sierradb.MissingEventsError],
   ["invalid", TypeError],
   ["invalid", RangeError],
 ] as const;
 const clients = new Map<number, sierradb.Client>();
+// What makes a client like each of those, with further options.
+const twins = new Map<number, (options: sierradb.ClientOptions) => sierradb.Client>();
 const services = new Map<number, Payments>();
 const exporters = new Map<number, InMemorySpanExporter>();
 // The outcomes of repeated commands, by client and position, for `events_of`.
@@ -66,10 +70,7 @@ class Call {
   }
 
   fail(thrown: Json) {
-    const { code, text, kind, source, version, position, isFinal, retry, stream, type } = thrown;
-    const [error = "own"] = ERRORS.find(([, known]) => thrown instanceof known) ?? [];
-    const fields = { code, text, kind, source, version, position, is_final: isFinal, key: retry?.key, stream, type };
-    this.say({ error, message: thrown.stack, ...(thrown instanceof sierradb.SierraError && fields) });
+    this.say(errorOf(thrown));
   }
 
   async iterate<T>(iterator: AsyncIterator<T>, convert: (item: T) => unknown) {
@@ -116,12 +117,19 @@ class Call {
       }
     }
     calls.delete(own.id);
-    if (line.decided) return line.decided;
+    if (line.decided) return [line.decided].flat().map((event) => (event?.stream ? builtWithCodec(event) : event));
     if (line.fail === "later") throw new sierradb.RetryLater(line.with.afterMs);
     if (line.fail === "unavailable") throw new sierradb.UnavailableError(line.with);
     if (line.fail === "strange") throw Object.assign(Object.create(null), { [inspect.custom]: () => line.no.such });
     throw line.fail === "again" ? lastError : new (line.fail === "park" ? sierradb.Park : Error)(line.with);
   }
+}
+
+function errorOf(thrown: Json) {
+  const { code, text, kind, source, version, position, isFinal, retry, stream, type, subject } = thrown;
+  const [error = "own"] = ERRORS.find(([, known]) => thrown instanceof known) ?? [];
+  const fields = { code, text, kind, source, version, position, is_final: isFinal, key: retry?.key, stream, type };
+  return { error, message: thrown.stack, ...(thrown instanceof sierradb.SierraError && { ...fields, subject }) };
 }
 
 async function read(view: sierradb.View, [source, after]: Json) {
@@ -155,6 +163,7 @@ function connect(name: number, urls: string[], { release, tracing, ...options }:
     options.hooks = tracingHooks(provider);
   }
   clients.set(name, new sierradb.Client(urls, options));
+  twins.set(name, (added) => new sierradb.Client(urls, { ...options, ...added }));
   services.set(name, new Payments(clients.get(name) as Json, release));
 }
 
@@ -171,6 +180,7 @@ function spansOf(name: number) {
 function encode(this: Json, name: string, value: unknown) {
   const original = this[name];
   if (Buffer.isBuffer(original)) return { $: "bytes", value: original.toString("hex") };
+  if (original instanceof sierradb.Personal) return lineOf(original);
   if (original instanceof Date) return { $: "datetime", value: +original };
   return typeof value === "bigint" ? { $: "long", value: `${value}` } : value;
 }
@@ -190,7 +200,8 @@ function decode(_: string, it: Json) {
         stream: it.stream,
         type: it.type,
         tags: it.tags,
-        data: it.payload,
+        data: it.encoding ? it.data : it.payload,
+        encoding: it.encoding,
         metadata: it.metadata ?? undefined,
         due: it.due ?? undefined,
       };
@@ -227,7 +238,16 @@ function camelCase(options: Json): Json {
 function eventOf(event: sierradb.RecordedEvent, deliveries = 0) {
   const { stream, version, position, type, payload, rawMetadata: metadata, tags, id, due = null, fields = {} } = event;
   const rest = { timestamp: +event.timestamp, due, fields, deliveries };
-  return { $: "Event", stream, version, position, type, payload, metadata, tags, id, ...rest };
+  return { $: "Event", stream, version, position, type, payload, metadata, tags, id, ...rest, ...dataOf(event) };
+}
+
+function dataOf(event: sierradb.RecordedEvent) {
+  if (!event.rawMetadata.includes("sealed_version")) return {};
+  try {
+    return { data: event.data ?? null };
+  } catch (error) {
+    return { data_error: errorOf(error) };
+  }
 }
 
 function itemOf(item: sierradb.RecordedEvent | sierradb.Erasure) {
@@ -255,7 +275,9 @@ async function run(call: Call, request: Json): Promise<unknown> {
   const options = { ...camelCase(request.options), signal: call.stop.signal };
   const db = clients.get(request.client) as sierradb.Client;
   if (request.do.startsWith("model_")) {
-    return runModel(db, request, options, (name, item) => call.askSteps(name, ...(item ? [itemOf(item)] : [])));
+    return runModel(db, request, options, (name, item) =>
+      call.askSteps(name, ...(item ? [typeof item === "string" ? item : itemOf(item)] : [])),
+    );
   }
   switch (request.do) {
     case "connect":
@@ -281,20 +303,30 @@ async function run(call: Call, request: Json): Promise<unknown> {
       return call.iterate(db.follow(args[0], { after: args[1] ?? undefined, signal: options.signal }), eventOf);
     case "read":
       return call.iterate(db.read(args[0], { after: args[1] ?? undefined, ...options }), eventOf);
-    case "append":
+    case "append": {
       for (const stream in options.expected) options.expected[stream] ??= "empty";
-      return versionsOf(await append(db, args, options));
+      const draft = args.find(codecFor);
+      const twin =
+        draft && twins.get(request.client)?.({ codec: codecFor(draft), checks: draft.encoding !== "unchecked" });
+      return versionsOf(await append(twin ?? db, args.map(built), options).finally(() => twin?.close()));
+    }
     case "decide": {
       const id = args[1] ?? options.commandId;
       const outcome = await db.decide((view) => call.callBack(view), { command: id && { id, scope: options.scope } });
       if (outcome.isRepeat) repeats.set(`${request.client} ${outcome.position}`, outcome);
-      const events = outcome.events.map(({ stream, type, data }) => ({ $: "NewEvent", stream, type, payload: data }));
+      const events = outcome.events.map(({ stream, type, data }) => ({
+        $: "NewEvent",
+        stream,
+        type,
+        payload: Buffer.isBuffer(data) ? data : "",
+      }));
       return { $: "Outcome", events, versions: versionsOf(outcome), is_repeat: outcome.isRepeat };
     }
     case "project":
       return call.iterate(db.project(args[0], { after: `${args[1] ?? 0}`, ...options }), (batch) => ({
         $: "Batch",
         items: batch.items.map(itemOf),
+        forgotten: batch.forgotten,
         after: typeof args[1] === "string" ? batch.after : BigInt(batch.after.replace(/@.*/, "")),
         checkpoint: batch.position,
         full_checkpoint: batch.checkpoint,
@@ -308,6 +340,8 @@ async function run(call: Call, request: Json): Promise<unknown> {
       );
     case "erase":
       return { $: "Erased", ...(await db.erase(args[0], args[1] && { versions: args[1].value ?? args[1] })) };
+    case "forget":
+      return { $: "Erased", ...(await db.forget(args[0])) };
     case "erase_tag":
       // A wait would skip a stream without a receipt, so that doesn't count.
       return (await db.eraseTag(args[0])).flatMap(({ stream, receipt }) => (receipt ? [stream] : [])).sort();

@@ -1,0 +1,100 @@
+// Encrypts and decrypts personal values and their keys, with the same bytes as the other languages' libraries.
+//
+// A box is the base64 of a 12-byte nonce, the AES-256-GCM ciphertext and a 16-byte tag. The subject is its associated
+// data. A subject's key has 64 bytes, and is boxed under one of the client's secrets. Its first half encrypts values.
+// Its second half derives their nonces, so that a repeated request has the same bytes, and equal values otherwise don't.
+
+import {
+  createCipheriv,
+  createDecipheriv,
+  createHmac,
+  createSecretKey,
+  type KeyObject,
+  randomBytes,
+} from "node:crypto";
+
+const CIPHER = "aes-256-gcm";
+const [SECRET_BYTES, KEY_BYTES, NONCE_BYTES, TAG_BYTES, BLOCK_BYTES] = [32, 64, 12, 16, 32];
+const GCM_OPTIONS = { authTagLength: TAG_BYTES };
+
+/** One subject's key. */
+export class Key {
+  readonly #cipherKey: KeyObject;
+  readonly #nonceKey: Buffer;
+
+  constructor(
+    readonly subject: string,
+    bytes: Buffer,
+  ) {
+    this.#cipherKey = createSecretKey(bytes.subarray(0, KEY_BYTES / 2));
+    this.#nonceKey = bytes.subarray(KEY_BYTES / 2);
+  }
+
+  /** Boxes a value's JSON. `number` counts the request's boxes from 0. Further associated data must enter the HMAC. */
+  seal(json: string, requestId: string, number: number): string {
+    const padded = Buffer.alloc(BLOCK_BYTES * Math.ceil(Buffer.byteLength(json) / BLOCK_BYTES), " ");
+    padded.write(json);
+    const counter = Buffer.alloc(4);
+    counter.writeUInt32BE(number);
+    const hmac = createHmac("sha256", this.#nonceKey).update(counter).update(`${requestId}\0`).update(padded);
+    return encrypt(this.#cipherKey, hmac.digest().subarray(0, NONCE_BYTES), this.subject, padded);
+  }
+
+  /** Returns the padded JSON, or nothing for a bad box. */
+  open(box: string): Buffer | undefined {
+    return decrypt(this.#cipherKey, this.subject, box);
+  }
+}
+
+/** A client's secrets. The first boxes new keys, and any of them may open one. */
+export class Secrets {
+  readonly #secrets: KeyObject[];
+
+  constructor(secrets: readonly Uint8Array[]) {
+    const isSecret = (one: unknown) => ArrayBuffer.isView(one) && one.byteLength === SECRET_BYTES;
+    if (!Array.isArray(secrets) || ![...secrets].every(isSecret)) {
+      throw new TypeError(
+        `secrets must be an array of ${SECRET_BYTES} bytes each, as in [Buffer.from(text, "base64")]`,
+      );
+    }
+    this.#secrets = secrets.map((secret) => createSecretKey(secret));
+  }
+
+  get isEmpty(): boolean {
+    return this.#secrets.length === 0;
+  }
+
+  /** Returns the box of a new key. There must be a secret. */
+  makeKey(subject: string): string {
+    return encrypt(this.#secrets[0] as KeyObject, randomBytes(NONCE_BYTES), subject, randomBytes(KEY_BYTES));
+  }
+
+  /** Returns nothing if no secret fits. */
+  openKey(subject: string, box: string): Key | undefined {
+    for (const secret of this.#secrets) {
+      const bytes = decrypt(secret, subject, box);
+      if (bytes?.length === KEY_BYTES) return new Key(subject, bytes);
+    }
+    return undefined;
+  }
+}
+
+function encrypt(key: KeyObject, nonce: Buffer, subject: string, plain: Buffer): string {
+  const cipher = createCipheriv(CIPHER, key, nonce, GCM_OPTIONS).setAAD(Buffer.from(subject));
+  return Buffer.concat([nonce, cipher.update(plain), cipher.final(), cipher.getAuthTag()]).toString("base64");
+}
+
+function decrypt(key: KeyObject, subject: string, box: string): Buffer | undefined {
+  const bytes = Buffer.from(box, "base64");
+  // Node's decoder skips what isn't base64.
+  if (bytes.length < NONCE_BYTES + TAG_BYTES || bytes.toString("base64") !== box) return undefined;
+  const decipher = createDecipheriv(CIPHER, key, bytes.subarray(0, NONCE_BYTES), GCM_OPTIONS);
+  decipher.setAAD(Buffer.from(subject)).setAuthTag(bytes.subarray(-TAG_BYTES));
+  const plain = decipher.update(bytes.subarray(NONCE_BYTES, -TAG_BYTES));
+  try {
+    decipher.final();
+    return plain;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,98 @@
+// Converts between Personal objects and their open forms, {"$personal": SUBJECT, "value": …}, which codecs write and
+// read. `scan` finds these forms in bytes, as it does the sealed fields that are stored in their place.
+
+import { inspect } from "node:util";
+import { isRecord } from "./checks.js";
+import { type Count, isSubject, Personal, readingOf, Sealed } from "./personal.js";
+import { refusal } from "./redacting.js";
+import { type Scan, scan, strayName } from "./scanning.js";
+
+// The mark is the same for all copies of this package, since a codec may be of another one than its client.
+const MARK = Symbol.for("sierradb.forms");
+const HIDDEN = () => "<bytes with personal fields>";
+
+/** Says that bytes have personal fields. If some are still sealed, `errorOf` makes the error for using them. */
+export interface Mark {
+  errorOf?: () => Error;
+}
+
+/** Marks a payload's bytes, which printing and JSON.stringify then leave out. */
+export function marked(bytes: Buffer, mark: Mark = {}): Buffer {
+  return Object.assign(bytes, { [MARK]: mark, [inspect.custom]: HIDDEN, toJSON: HIDDEN });
+}
+
+export function markOf(bytes: Buffer): Mark | undefined {
+  return (bytes as { [MARK]?: Mark })[MARK];
+}
+
+/**
+ * Is JSON.stringify with an open form for each Personal. It refuses a form that the application has built, for which a
+ * toJSON or a downcast could have read the value once, and used it twice.
+ */
+export function stringify(data: unknown): { json?: string; isPersonal?: boolean } {
+  const json = JSON.stringify(data) as string | undefined;
+  if (!json?.includes('"$personal":')) return { json };
+  const forms = new Set<object>();
+  function replace(this: object, name: string, value: unknown): unknown {
+    if (name === "$personal" && !forms.has(this)) throw strayName();
+    if (!(value instanceof Personal)) return value;
+    const form = { $personal: value.subject, value: value.value };
+    forms.add(form);
+    return form;
+  }
+  return { json: JSON.stringify(data, replace), isPersonal: forms.size > 0 };
+}
+
+/** Returns the open forms of a new event's payload. Throws unless there is exactly one for each reading. */
+export function formsIn(bytes: string | Buffer, { readings }: Count): Scan | undefined {
+  const found = scan(bytes);
+  if (!found && !readings.length) return undefined;
+  const fields = found?.fields ?? [];
+  if (fields.some(({ isSealed }) => isSealed)) throw strayName();
+  const forms = fields.map(({ subject, content }) => readingOf(subject, content === "null"));
+  if (forms.sort().join() === readings.sort().join()) return found;
+  if (!readings.length) throw strayName();
+  throw refusal(
+    `personal values were read ${readings.length} times, which doesn't fit the ${forms.length} open forms in the ` +
+      'payload. Each must be read once, and be written as the UTF-8 JSON {"$personal": SUBJECT, "value": VALUE}. ' +
+      "Check the codec, the downcast, getters and toJSON, and that JSON can hold the value",
+  );
+}
+
+/** Turns the sealed fields of parsed JSON into Personal objects, so that no upcaster takes one for forgotten. */
+export function reviveSealed(json: unknown, mark?: Mark): unknown {
+  const errorOf = mark?.errorOf;
+  if (!errorOf) return json;
+  return replaceAll(json, ({ $sealed }) =>
+    typeof $sealed === "string" ? new Personal($sealed.replace(/:.*/s, ""), new Sealed(errorOf)) : undefined,
+  );
+}
+
+/** Turns open forms into Personal objects. If the event has personal fields, the remains of one are an error. */
+export function revive(json: unknown, mark?: Mark): unknown {
+  return replaceAll(json, (object) => {
+    if (!("$personal" in object)) return undefined;
+    const { $personal, value } = object;
+    if (isSubject($personal) && value !== undefined && Object.keys(object).length === 2) {
+      return new Personal($personal, value);
+    }
+    if (mark) throw strayName();
+    return undefined;
+  });
+}
+
+/** Replaces objects in place, at any depth. What an upcaster or a codec returns may have cycles. */
+function replaceAll(json: unknown, replace: (object: Record<string, unknown>) => Personal | undefined): unknown {
+  const root = { json };
+  const containers = new Set<object>([root]);
+  for (const container of containers as Set<Record<string, unknown>>) {
+    for (const name of Object.keys(container)) {
+      const value = container[name];
+      if (typeof value !== "object" || value instanceof Personal) continue;
+      const personal = isRecord(value) && replace(value);
+      if (personal) container[name] = personal;
+      else if (Array.isArray(value) || isRecord(value)) containers.add(value);
+    }
+  }
+  return root.json;
+}
