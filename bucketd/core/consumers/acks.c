@@ -1,8 +1,6 @@
 /* Acknowledges a consumer group's events in the same transaction as appends (XACK in MULTI), on the
- * bucket's leader. An event is *pending* from its delivery until it is acknowledged. A *place*
- * names an event, and a *ticket* one delivery of it. The rules in groups/ check them, and put the
- * resulting *changes* into a `decision`. With APPEND_PREPARES, the request is the first phase of a
- * two-phase commit: it is only checked, and acks_settle makes the changes later.
+ * bucket's leader. With APPEND_PREPARES, the request is the first phase of a two-phase commit: it
+ * is only checked, and acks_settle makes the changes later.
  *
  * That the events are pending is a condition of the transaction. Their acknowledgement is stored in
  * the transaction's own entry, or in the ENTRY_SETTLED of its prepare. The appends and the
@@ -17,8 +15,6 @@ static enum err check_group(struct consumers *consumers, const struct msg_append
 static void refuse(struct events *events, uint32_t link, struct msg_fail_reply reply, enum err err,
                    const struct rec_group_acks *acks);
 
-/* Fails the request and returns false unless all acknowledgements hold. Otherwise the append's
- * first event carries their changes into the log, unless the request is a prepare. */
 bool acks_check(struct consumers *consumers, uint32_t link, const struct msg_append_req *req)
 {
     struct events *events = consumers->events;

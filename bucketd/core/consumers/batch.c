@@ -1,11 +1,10 @@
-/* Collects a leader's decisions about consumer groups, each a list of encoded *changes*, into one
- * GROUP entry of the log. Most decisions have fewer bytes than an entry's header and the values
- * that they can share, such as the group and the partition. So each change is decoded and added
- * again, which leaves out repeated values. The caller writes the batch when it has made all
- * decisions at hand.
+/* Collects a leader's decisions about consumer groups into one GROUP entry of the log. Most
+ * decisions have fewer bytes than an entry's header and the values that they can share, such as the
+ * group and the partition. So each change is decoded and added again, which leaves out repeated
+ * values. The caller writes the batch when it has made all decisions at hand.
  *
- * The log's disk space (*room*) for the entry is secured before the first decision takes effect, so
- * the write can't fail. Nothing else may enter the log until the batch is written. Answers wait for
+ * The log's disk space for the entry is secured before the first decision takes effect, so the
+ * write can't fail. Nothing else may enter the log until the batch is written. Answers wait for
  * that entry. */
 #include "bucketd/core/consumers/consumers.h"
 
@@ -16,8 +15,7 @@
 /* Changes that follow others may have to restate values that are 0 at an entry's beginning. */
 #define RESTATED_BYTES_MAX 20U
 
-/* Returns ERR_AGAIN if the log takes no entry now, and ERR_FULL if the disk is full.
- * `entry_follows` makes answers wait for the entry that isn't written yet. */
+/* `entry_follows` makes answers wait for the entry that isn't written yet. */
 enum err group_batch_add(struct consumers *consumers, struct span changes)
 {
     struct events *events = consumers->events;

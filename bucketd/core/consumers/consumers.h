@@ -1,7 +1,5 @@
 /* A leader's work for consumer groups. The rules (../groups) are pure; this folder reads the events
- * that they need, and puts their decisions into the log. A *task* is a request that isn't answered
- * yet, a *part* a group's state in one partition, and a *pending* event one that awaits its
- * acknowledgement.
+ * that they need, and puts their decisions into the log.
  *
  *   tasks.c    queues requests about groups, and reads their events
  *   decide.c   asks the rules, logs the decision, and answers

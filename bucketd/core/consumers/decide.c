@@ -1,7 +1,4 @@
-/* Decides a *task*, which is a request about consumer groups, on the bucket's leader. The rules are
- * pure: they produce a *decision*, which is a reply and a list of changes for the log, or *wishes*
- * for events that must be read from the disk first. The `ledger` holds the groups, and its view
- * `newest` includes uncommitted changes. The steps are:
+/* Decides a task (task.h) on the bucket's leader, in these steps:
  * 1. Checks that this replica leads, and has its groups.
  * 2. Asks the rules (bucketd/core/groups), with the events that the task has read so far.
  * 3. If the rules wish for further events and the task may still read, drops the decision. The task
@@ -10,12 +7,7 @@
  *
  * No logged state changes before the log has room, so a decision that waits or fails leaves the
  * group as it was. The answer leaves only when its entry is committed. An answer without an entry
- * waits for proof that this replica still leads.
- *
- * A group's `key` is one stream (KEY_STREAM), or a virtual key such as $all, which covers whole
- * partitions. A partition's *watermark* is the end of its committed events. `known` has the events
- * that the task has read, and a `link` is the connection to a netd, the process that serves
- * clients. */
+ * waits for proof that this replica still leads. */
 #include "bucketd/core/consumers/task.h"
 
 #include "bucketd/core/events/skips.h"
@@ -198,9 +190,8 @@ static enum err create(struct group_task *task, const struct groups *groups)
     return err;
 }
 
-/* Answers with the bucket's lineage (proto/lineage.h), the list of its *histories*, to which each
- * restore adds one, so that a client can notice a restore. Logs the first history if there is
- * none. */
+/* Answers with the bucket's lineage (proto/lineage.h), by which a client can notice a restore. Logs
+ * the first history if there is none. */
 static enum err tell_lineage(const struct events *events, struct decision *decision)
 {
     const struct msg_group_req *req = decision->req;

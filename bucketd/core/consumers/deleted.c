@@ -1,12 +1,9 @@
-/* Acknowledges pending (unacknowledged) events that were deleted, so that no consumer group waits
- * for them for ever. It runs on the leader. A *stream's group* reads one stream, and an *ordered*
- * group reads whole partitions. A *chain* is an ordered group's pending events with one ordering
- * key, or all those of a stream's group. A *parked* event has used up its deliveries.
+/* Acknowledges pending events that were deleted, so that no consumer group waits for them for ever.
+ * It runs on the leader.
  *
- * A client's deletion, which is logged as an event of the stream `$deletions`, acknowledges deleted
- * pending events in its own entry, as far as it can (write/deletes.c). For the rest, the leader
- * marks the chains (groups/chains.h) that may have such events as suspect, and checks those in the
- * background, one event at a time:
+ * A client's deletion acknowledges deleted pending events in its own entry, as far as it can
+ * (write/deletes.c). For the rest, the leader marks the chains (groups/chains.h) that may have such
+ * events as suspect, and checks those in the background, one event at a time:
  * - A deletion that `$deletions` lists takes all its pending events. A sweep reads each event of
  *   the chain to find them.
  * - A trim at an append takes only the events that nobody will work on. In a stream's group, these
@@ -14,11 +11,7 @@
  *   their room. An ordered group delivers trimmed events, so it loses one only when that is parked.
  *
  * A deletion counts even before it is committed, because the acknowledgement follows it in the
- * log.
- *
- * A trim raises a stream's `first` version, and an erasure takes single `versions`. A pending
- * event's `number` is its version in a stream's group, and otherwise its sequence in the partition.
- * A holder from HOLDER_FIRST on is a consumer. A group is *full* at a limit on pending events. */
+ * log. */
 #include "bucketd/core/consumers/consumers.h"
 
 #include "common/stream_name.h"

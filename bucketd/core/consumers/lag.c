@@ -1,7 +1,5 @@
 /* Counts, on the leader, the lag of consumer groups with a filter, which get only some of the
- * events that lie ahead of them. A *part* is a group's state in one partition: `next` is the first
- * sequence that it hasn't looked at, and `counted` events from there up to `counted_end` pass the
- * filter. A count goes up to the partitions' committed ends (watermarks) at its beginning.
+ * events that lie ahead of them. A count goes up to the partitions' watermarks at its beginning.
  *
  * The events are counted only when somebody asks for the lag, so idle groups cost appends nothing.
  * Each part remembers how far it is counted, in the leader's memory, and the next count goes on
@@ -41,9 +39,7 @@ static uint64_t counted_of(const struct part *part)
     return min_u64(part->counted, uncounted_from(part) - part->next);
 }
 
-/* Returns true when the groups of `key`, or all groups if that is empty, are counted, or the time
- * is up. Otherwise the request is tried again once `arrived` is set: by the end of a running scan,
- * or else here. */
+/* `arrived` is set by the end of a running scan, or else here. */
 bool lag_count(struct consumers *consumers, const struct groups *groups, struct span key,
                struct lag_count *count)
 {
@@ -65,7 +61,6 @@ void lag_count_some(struct consumers *consumers, const struct groups *groups)
     buf_release(&count.ends);
 }
 
-/* Returns the part's lag up to the sequence `end`. */
 uint64_t lag_of(const struct part *part, uint64_t end)
 {
     return counted_of(part) + end - min_u64(end, uncounted_from(part));

@@ -1,7 +1,6 @@
 /* Reports on a leader's consumer groups, for XINFO and the metrics. A group knows its pending
- * (unacknowledged) events (groups/describe.c). This file adds how many events it hasn't read: for
- * an ordered group, which reads whole partitions, from their committed ends (watermarks), and
- * otherwise from its stream's length. A group is *full* if it is at a limit on pending events.
+ * events (groups/describe.c). This file adds how many events it hasn't read: for an ordered group
+ * from its partitions' watermarks, and otherwise from its stream's length.
  *
  * The metrics take only a few groups, so they take those that most likely need attention: the full
  * ones first, and then by the age of the oldest pending event. */
@@ -58,7 +57,6 @@ void group_metrics_of_oldest(struct consumers *consumers, size_t count, struct b
     free(aged);
 }
 
-/* Warns that a group is full, at most every WARN_EVERY_NS. */
 void group_metrics_warn(struct events *events, const struct groups *groups, struct group *group)
 {
     const uint64_t now_ns = events->env->ops->now_ns(events->env);
@@ -78,9 +76,9 @@ void group_metrics_warn(struct events *events, const struct groups *groups, stru
     buf_release(&label);
 }
 
-/* A *part* is the group's cursor `next` in one partition. `count` has the watermarks at which the
- * lag of filtered groups was counted, if it was. Trimmed events, below ends.first, are no lag. A
- * group whose stream's length can't be read shows no lag. Reading the group reports the error. */
+/* `count` has the watermarks at which the lag of filtered groups was counted, if it was. Trimmed
+ * events, below ends.first, are no lag. A group whose stream's length can't be read shows no lag.
+ * Reading the group reports the error. */
 static void describe(struct consumers *consumers, const struct group *group,
                      const struct lag_count *count, bool with_consumers, struct buf *out)
 {

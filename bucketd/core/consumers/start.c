@@ -1,7 +1,5 @@
-/* Finds the first events of a consumer group that is created at, or moved to, a *position*, an
- * event's place in the order of all events across buckets. The group has one *part* (cursor) for
- * each of the bucket's partitions that it reads, or one for its stream. The result is a sequence,
- * or a version, for each.
+/* Finds the first events of a consumer group that is created at, or moved to, a position. The
+ * result is a sequence, or a version, for each of the group's parts.
  *
  * Positions ascend within a partition and within a stream. For each part, a bisection therefore
  * finds the first event with a higher position, or else the part's end. `start` keeps the finished
@@ -13,8 +11,7 @@
 static enum err begin_part(struct events *events, const struct key *key, uint32_t partition,
                            struct bisection *ret_range);
 
-/* Returns false if a read must wait for the disk. Otherwise start->found has the results, unless
- * start->err is set. */
+/* start->found has the results in the end, unless start->err is set. */
 bool group_start_find(struct consumers *consumers, const struct key *key, uint64_t position,
                       struct group_start *start)
 {

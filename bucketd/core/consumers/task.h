@@ -1,7 +1,7 @@
 /* A task is a request about consumer groups that isn't answered yet. A task may wait for the disk
  * or for room in the log, and other tasks pass it meanwhile. It therefore keeps only the events
  * that it has read (`known`), and no decision: it is decided anew each time. A decision that lacks
- * events leaves *wishes* for them, and reading those is one *round*. */
+ * events leaves *wishes* for them. */
 #pragma once
 
 #include "bucketd/core/consumers/consumers.h"

@@ -1,12 +1,8 @@
-/* Takes a bucket's requests about consumer groups from their arrival to their answer. Such a
- * request is a *task*. A task keeps the events that it has read (`known`), but no decision: it is
- * decided anew after each wait. A `link` is the connection to a netd, the process that serves
- * clients. A request's `token` stays the same when netd sends it again.
+/* Takes a bucket's tasks from their arrival to their answer.
  *
- * A new task waits for the next turn (event-loop iteration), so that the requests of one turn share
- * a log entry. `step` then alternates between deciding (decide.c) and reading the events that the
- * decision has wished for (a *wish* is a range of new events, or of unacknowledged ones), until the
- * task is answered or must wait. Each task has at most one read under way.
+ * A new task waits for the next turn, so that the requests of one turn share a log entry. `step`
+ * then alternates between deciding (decide.c) and reading the events that the decision has wished
+ * for, until the task is answered or must wait. Each task has at most one read under way.
  *
  * Memory is bounded: there are at most TASKS_MAX tasks, and while too many bytes are held or
  * unsent, only the tasks that already hold large events go on reading.
@@ -111,7 +107,7 @@ uint64_t groups_turn(struct consumers *consumers)
                               : next_ns;
 }
 
-/* A netd that was woken for a group has *passed*: it won't read, so another one may be woken. */
+/* A netd that was woken for a group has passed: it won't read, so another one may be woken. */
 void groups_on_pass(struct consumers *consumers, const struct msg_group_pass *pass)
 {
     const struct group *group = groups_find(&consumers->ledger->newest, pass->key, pass->group);

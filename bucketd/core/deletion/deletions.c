@@ -1,22 +1,16 @@
-/* Tracks a bucket's deletions on every replica, in step with the log. A *trim* raises a stream's
- * first version, and an *erasure* removes the content of events. A client's deletion is logged as
- * an event of its partition's stream `$deletions` (it is *listed*), and an append may also trim its
- * own stream. Each deletion has three states:
+/* Tracks a bucket's deletions on every replica. A client's deletion is *listed* in `$deletions`,
+ * and an append may also trim its own stream. Each deletion has three states:
  * 1. Queued: the entry is in the log. Its events are in the set `queued`, and readers still see
  *    them.
  * 2. Committed: a trim has now taken effect, and an erasure moves to `waiting`, which hides its
  *    events.
- * 3. Carried out: a round of compaction has ended, and its erasures leave `waiting`.
+ * 3. Carried out: a pass of compaction has ended, and its erasures leave `waiting`.
  *
  * A set can't remove single records. A commit therefore only narrows the stream's range in
- * `queued`, and that set is rebuilt from the queue after a truncation (`cut`), when the queue is
- * empty, or when the set has doubled. `touched` collects the streams with committed deletions, so
- * that a round (one pass of compaction) knows where to look. Recovery fills only that, because the
- * committed deletions are read from `$deletions` afterwards (deletions_take).
- *
- * A deletion raises its stream's first version from `first_before` to `first`, and erases the
- * versions below `erased_below` and those in `versions`. `last` remembers when each stream last had
- * an erasure, for transactions that guard against one. */
+ * `queued`, and that set is rebuilt from the queue after a truncation, when the queue is empty, or
+ * when the set has doubled. `touched` collects the streams with committed deletions, so that a pass
+ * of compaction knows where to look. Recovery fills only that, because the committed deletions are
+ * read from `$deletions` afterwards (deletions_take). */
 #include "bucketd/core/deletion/deletions.h"
 
 #include <xxhash.h>
@@ -314,8 +308,8 @@ uint64_t deletions_fullness(const struct deletions *deletions)
 
 /* --- rounds --- */
 
-/* The goal is what the round will record: the committed entries, and for each partition the length
- * of its `$deletions`. Erasures from now on belong to the next round. */
+/* The goal has the committed entries, and for each partition the length of its `$deletions`.
+ * Erasures from now on belong to the next pass. */
 void deletions_begin_round(struct deletions *deletions, struct erased *ret_goal)
 {
     const struct wal_config *config = wal_settings(deletions->wal);

@@ -1,7 +1,6 @@
 /* The deletions of a bucket, kept in step with its log. A *trim* raises a stream's first version,
  * and an *erasure* removes the content of events. A client's deletion is logged as an event of its
- * partition's stream `$deletions`. A *round* is one pass of compaction, and a *cut* a truncation of
- * the log.
+ * partition's stream `$deletions`.
  *
  * The index knows where each stream begins at the end of the log, including deletions that aren't
  * committed. Those wait in a queue. A set of the events that the queue deletes tells readers where

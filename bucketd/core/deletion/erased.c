@@ -1,6 +1,4 @@
-/* Reads and writes the file segments/erased, which records how far compaction has removed deleted
- * content from this replica's disk. A start then loads only the later deletions. format.h has the
- * layout, and erased.h the terms.
+/* Reads and writes the file segments/erased, whose layout is in format.h.
  *
  * The file is replaced atomically. Its checksums are salted with the cluster and the bucket, and
  * its header names the disk. A file from another log therefore reads as "nothing is carried out",

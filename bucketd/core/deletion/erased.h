@@ -1,10 +1,8 @@
 /* The file segments/erased, which records how far compaction has carried out deletions in this
  * replica's files. Without the file, all deletions are looked at again, which is harmless.
  *
- * A *round* is one pass of compaction. *Cut* entries were truncated from the log, but their bytes
- * stay in the segment until it is rewritten. A *slot* numbers a partition within the bucket, and
- * `$deletions` is the stream in which a partition logs its deletions. An *edition* is a version of
- * a segment's file, and a *fingerprint* a checksum that identifies an event of `$deletions`.
+ * Cut entries were truncated from the log, but their bytes stay in the segment until it is
+ * rewritten. A *fingerprint* is a checksum that identifies an event of `$deletions`.
  *
  * Believing the file of another copy of the directory would show erased content, and keep it for
  * good. So the file has *evidence* of what it was made for: the editions of the rewritten segments,

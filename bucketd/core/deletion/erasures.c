@@ -1,11 +1,9 @@
-/* A set of events, named by partition, stream and version, in which a bucket keeps what is deleted.
- * For each stream, it has any number of single versions, and at most one range, which additions
- * widen. The members are records that lie back to back, and a hash table holds their offsets in
- * units of UNIT bytes, plus 1. A record's key is its partition, stream and version; a stream's
- * range has the version WHOLE.
+/* The members of the set are records that lie back to back, and a hash table holds their offsets in
+ * units of UNIT bytes, plus 1. A record's key is its partition, stream and version. A stream's
+ * range has the version WHOLE, and additions widen it.
  *
- * Records are never removed singly. Each is labelled with the *round* (pass of compaction) in which
- * it was last added, and erasures_drop_older builds a new set from those of the current round.
+ * Records are never removed singly. Each is labelled with the pass of compaction in which it was
+ * last added, and erasures_drop_older builds a new set from those of the current pass.
  *
  * Lookups compare whole names, because a hash that two streams share must never erase the wrong
  * one. */
@@ -45,7 +43,7 @@ static const struct record *record_at(const struct erasures *erasures, size_t at
     return (const void *)(erasures->records.ptr + at);
 }
 
-/* The hash table keeps 32 bits of each key's hash, its *tag*. */
+/* The hash table keeps 32 bits of each key's hash, which it calls `tag`. */
 static uint32_t tag_of(const struct erasures *erasures, uint32_t partition, struct span stream,
                        uint64_t version)
 {

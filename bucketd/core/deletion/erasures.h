@@ -1,7 +1,7 @@
 /* A set of events, named by partition, stream and version, in which a bucket keeps what is deleted.
  * For each stream, the set has any number of single versions, and at most one range. Members are
- * labelled with a *round*, one pass of compaction, so that those which a round has carried out can
- * be dropped together. */
+ * labelled with a pass of compaction, so that those which it has carried out can be dropped
+ * together. */
 #pragma once
 
 #include "bucketd/core/index/table.h"

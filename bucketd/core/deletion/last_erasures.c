@@ -1,8 +1,6 @@
-/* Remembers when each stream and each partition key last had events erased, in bounded memory. A
- * transaction's guard INTACT asks this, to fail if something was erased since the client's read.
- * Erasing an event removes its content, but changes no version, so a check of versions wouldn't
- * notice. The time is the partition's *watermark*, its number of events, just after the erasure. It
- * is stored as the end of the name's range in a `struct erasures`.
+/* Remembers the last erasures in bounded memory. An erasure changes no version, so a check of
+ * versions wouldn't notice it. The watermark just after the erasure is stored as the end of the
+ * name's range in a `struct erasures`.
  *
  * New erasures go into the set `newer`. When that is full, it becomes `older`, and the former
  * `older` is reduced to the highest watermark of each partition (`forgotten`). A lookup takes the

@@ -1,12 +1,4 @@
-/* Maintains the leader's indexes over the pending (unacknowledged) events of consumer groups, as
- * these come, change hands and leave. The indexes are in no log.
- *
- * A *part* is a group's state in one partition. An *ordered* group delivers events with the same
- * *tag*, the hash of their partition key or stream, in order, and links them in a *chain*. A
- * stream's group has one chain without links, by which deletions find it. A *token* names the
- * request that delivered an event. A *parked* event has used up its deliveries. A part's *quiet
- * prefix* is the pending events at its start that reads may skip. A *suspect* chain is queued for a
- * check for deleted events, and a *sweep* is such a check's walk through it.
+/* Maintains the leader's indexes over pending events, as these come, change hands and leave.
  *
  * Invariants, after every change:
  * - An ordered group has a chain for a tag exactly while an event with that tag is pending.
@@ -14,11 +6,7 @@
  * - An event is stalled exactly if an earlier event of its chain is parked or has no delivery.
  * - A lease exists for a token exactly while consumers hold events with that token, and counts
  *   them.
- * - A part's quiet prefix has no event that a change has freed: `review` shortens the prefix.
- *
- * A holder from HOLDER_FIRST on is a consumer. A *lease* is the time for which it may keep its
- * events, and those of one request are renewed together. Only the leader's groups are
- * `is_indexed`. */
+ * - A part's quiet prefix has no event that a change has freed: `review` shortens the prefix. */
 #include "bucketd/core/groups/chains.h"
 
 #include <stdlib.h>

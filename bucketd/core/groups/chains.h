@@ -1,10 +1,11 @@
-/* The leader's indexes over the pending (unacknowledged) events of consumer groups, which let a
- * request look only at the events that it concerns. The indexes follow from the groups, and are in
- * no log. state.c keeps them up to date.
+/* The leader's indexes over the pending events of consumer groups, which let a request look only at
+ * the events that it concerns. The indexes follow from the groups, and are in no log. state.c keeps
+ * them up to date.
  *
- * A *part* is a group's state in one partition. An *ordered* group delivers events with the same
- * *tag*, the hash of their partition key or stream, in order. A *token* names the request that
- * delivered an event. A *parked* event has used up its deliveries. */
+ * A chain links an ordered group's pending events with one tag. A stream's group has one chain
+ * without links, by which deletions find it. A *suspect* chain is queued for a check for deleted
+ * events, and a sweep is such a check's walk through it. A *lease* is the time for which a consumer
+ * may keep its events, and those of one request are renewed together. */
 #pragma once
 
 #include "bucketd/core/groups/tags.h"

@@ -1,10 +1,4 @@
-/* Encodes and decodes *changes*, the form in which the log and snapshots store decisions about
- * consumer groups. A change is a byte for its kind, followed by its fields, which are mostly
- * varints. A *holding* says who has a pending event, by which request (`token`), after how many
- * deliveries, and until when it is delayed. Changes of one kind to consecutive events are stored as
- * one *run*:
- *
- *   kind | count u8 | distance from the end of the last run | a 4-byte tag for each, if TAGGED
+/* Encodes and decodes changes, in the form that changes.h shows.
  *
  * The writer and the reader each track the shared values: the group, the partition, the holding,
  * and the end of the last run. The writer emits a value only when it differs from the tracked one,
@@ -12,12 +6,7 @@
  * the partition again, which resets the end of the last run to 0.
  *
  * The reader checks every length, and bounds the numbers of groups, partitions and holders.
- * Malformed bytes set at.bad, and end the reading.
- *
- * The changes of single events are ADD, WAIT (pending, but not delivered), HOLD (another holding)
- * and DONE (acknowledged). Their *tag* is the hash of the key by which the group orders events. The
- * other kinds concern a group, a consumer (`holder`), or the whole bucket, and their texts are
- * opaque here. */
+ * Malformed bytes set at.bad, and end the reading. */
 #include "bucketd/core/groups/changes.h"
 
 #include "common/limits.h"
@@ -38,7 +27,7 @@ enum {
  * stored as holdings that no change uses, which every version reads and ignores. So they need no
  * newer data format. The first is a HELD_BY with these deliveries, for which a real holding has
  * FIRST_HELD_BY, and with the list's length as its token. Each age follows as a HELD_BY with its
- * seconds as the token, and its *point*, the place in the log that is so old, as the deliveries. */
+ * seconds as the token, and its point as the deliveries. */
 #define AGES_DELIVERIES 1u
 
 #define KEEP_BYTES (64u << 10)

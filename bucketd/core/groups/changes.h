@@ -1,7 +1,6 @@
 /* *Changes* are the stored form of a leader's decisions about consumer groups, which every replica
- * applies. A *part* is a group's state in one partition, a *place* an event's partition and number,
- * and a *token* names a request. Changes are in GROUP entries, beside the events of a transaction,
- * and in a segment's file `groups`. Only changes.c knows the bytes.
+ * applies. They are in GROUP entries, beside the events of a transaction, and in a segment's file
+ * `groups`. Only changes.c knows the bytes.
  *
  * A change is one byte for its kind, followed by its fields. Numbers are varints, tokens and tags
  * have 4 bytes, and a text has its length before it.

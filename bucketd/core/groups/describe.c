@@ -1,18 +1,11 @@
-/* Reports on consumer groups for clients and operators: the list of pending (unacknowledged)
- * events, and the figures of a group and its consumers. Nothing here changes a group.
- *
- * A *part* is a group's state in one partition. A *chain* is the pending events with one ordering
- * key, which are delivered in order. A *parked* event has used up its deliveries. An event is
- * *stalled* if an earlier one of its chain is parked or was never delivered, and *known* if it was
- * delivered or has a delay.
+/* Reports on consumer groups for clients and operators: the list of pending events, and the figures
+ * of a group and its consumers. Nothing here changes a group.
  *
  * Each pending event counts in exactly one figure: as parked, as lag, or as pending. Lag has the
  * events that were never delivered. It also has the stalled ones, which no claim can get, although
  * their consumer may still acknowledge them.
  *
- * An event's `holder` is HOLDER_NOBODY, HOLDER_PARKED, or a consumer from HOLDER_FIRST on. Clients
- * see parked events as those of a consumer named GROUP_PARKED. `earlier` is the event before it in
- * its chain. */
+ * Clients see parked events as those of a consumer named GROUP_PARKED. */
 #include "bucketd/core/groups/rules.h"
 
 #include <stdlib.h>
@@ -28,8 +21,8 @@ static void pack_consumers(const struct group *group, uint64_t parked, uint64_t 
                            struct buf *out);
 static uint32_t *count_stalled(const struct group *group);
 
-/* Answers XPENDING for the range between the request's two places (partition and number), without
- * the second. With GROUP_OWN, it lists only the named consumer's events. */
+/* Answers XPENDING for the range between the request's two places, without the second. With
+ * GROUP_OWN, it lists only the named consumer's events. */
 void rules_list(struct decision *decision)
 {
     const struct group *group = decision->group;

@@ -1,9 +1,6 @@
-/* Builds, writes and reads a sealed segment's file `groups`: a snapshot of the bucket's consumer
- * groups and timers (scheduled events and streams' retention settings) at the segment's end, which
- * spares a start the replay of the log. The body is the changes, encoded as in the log, that
- * rebuild the groups from nothing, followed by the saved timers. log/snapshot.h supplies the header
- * and the checksum. A load is all or nothing: after an error, the groups and the timers are
- * empty. */
+/* Builds, writes and reads a sealed segment's file `groups`. The body is the changes that rebuild
+ * the groups from nothing, followed by the saved timers. log/snapshot.h supplies the header and the
+ * checksum. After an error of a load, the groups and the timers are empty. */
 #include "bucketd/core/groups/file.h"
 
 #include "bucketd/core/log/segment.h"
@@ -60,9 +57,7 @@ static bool load(void *ctx, const struct snapshot_header *header, struct span bo
            timer_table_load(loading->timers, parts.timers);
 }
 
-/* Checks the file for `sierradb verify`. A missing file isn't damaged, since a start rebuilds it.
- * One whose hash chain differs from the segment's is. Nothing is reported if the segment itself has
- * problems. */
+/* Nothing is reported if the segment itself has problems. */
 bool groups_file_is_damaged(struct disk *disk, const struct format_salt *salt,
                             const struct wal_scan_result *segment)
 {

@@ -1,15 +1,13 @@
-/* Decides which of a consumer group's pending (unacknowledged) events are free, so that a read may
- * deliver them. An event is free if nobody holds it and its delay has ended, or if its holder's
- * lease has ended. A parked event, which has used up its deliveries, is never free. A read's CLAIM
- * acts as a shorter lease for that one read: `claim` is its idle time in milliseconds plus 1, or 0
- * without one. After XNACK FATAL, which sets its deliveries to DELIVERIES_FATAL, an event is free
- * only for such a read, or in a group with a limit on deliveries, where the read parks it.
+/* Decides which of a consumer group's pending events are free, so that a read may deliver them. An
+ * event is free if nobody holds it and its delay has ended, or if its holder's lease has ended. A
+ * parked event is never free. A read's CLAIM acts as a shorter lease for that one read: `claim` is
+ * its idle time in milliseconds plus 1, or 0 without one. After XNACK FATAL, which sets its
+ * deliveries to DELIVERIES_FATAL, an event is free only for such a read, or in a group with a limit
+ * on deliveries, where the read parks it.
  *
- * A read must not walk all pending events each time. Each *part* (a group's state in one partition)
- * therefore remembers a *quiet prefix*, in which each event isn't free or waits for an `earlier`
- * one with the same ordering key, with the earliest lease and delay in that prefix. The next read
- * begins behind the prefix, unless that lease or that delay has ended. Changes that free an event
- * shorten the prefix (chains.c). */
+ * A read must not walk all pending events each time. Each part therefore remembers a quiet prefix
+ * (types.h). The next read begins behind the prefix, unless that lease or that delay has ended.
+ * Changes that free an event shorten the prefix (chains.c). */
 #include "bucketd/core/groups/rules.h"
 
 static bool has_ended(const struct read_terms *terms, uint64_t since_ns)
@@ -69,8 +67,6 @@ struct quiet rules_find_quiet(const struct read_terms *terms, const struct part 
     return quiet;
 }
 
-/* Returns the earliest time at which a read may find a free event, or UINT64_MAX. Also stores the
- * quiet prefixes. */
 uint64_t rules_free_ns(const struct read_terms *terms, struct group *group)
 {
     uint64_t since_ns = UINT64_MAX;

@@ -1,12 +1,5 @@
 /* Decides which events a consumer of a group gets, by a read or by a claim.
  *
- * A group has one *part* for each partition: a cursor `next`, and the *pending* events, which it
- * has looked at and nobody has acknowledged. A *place* is an event's partition and number. A *tag*
- * here is the hash of the key by which a group orders events, and the pending events with one tag
- * form a *chain*. A *parked* event has used up its deliveries. A part's *quiet prefix* is the
- * pending events at its start that are known not to be deliverable now. This file changes no group:
- * it writes the answer, and a list of changes for the log.
- *
  * A read has three steps, and ends as soon as the answer is full:
  * 1. If the request is a repeat, the read returns the events that it got before, and no others.
  * 2. The read walks the pending events in order, from the end of each part's quiet prefix, and
@@ -23,10 +16,7 @@
  * that hasn't, the walk starts guessing: it goes on as if the event were there, only to gather
  * wishes for all the events that it would need. The caller reads those, and decides again.
  *
- * A *stream's group* reads one stream, as in Redis, and has no tags. An *ordered* group reads whole
- * partitions. A request's `token` stays the same when it is repeated, and is stored with each event
- * that it delivers. decision->tags is a scratch set: of tags in step 1, and then of the released
- * places. */
+ * decision->tags is a scratch set: of tags in step 1, and then of the released places. */
 #include "bucketd/core/groups/rules.h"
 
 #include <stdlib.h>
@@ -134,9 +124,8 @@ void rules_claim(struct decision *decision)
     }
 }
 
-/* Returns how many more events may become pending in this group. Past the limit that all groups
- * share, a group with few pending events may still use a reserve, so that stuck groups can't starve
- * it. */
+/* Past the limit that all groups share, a group with few pending events may still use a reserve, so
+ * that stuck groups can't starve it. */
 uint64_t rules_shared_room(const struct groups *groups, const struct group *group)
 {
     const uint64_t all_max = GROUP_PENDING_MAX + GROUP_RESERVE_MAX;

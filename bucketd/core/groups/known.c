@@ -1,7 +1,5 @@
-/* Keeps the events that were read from the disk for one request about a consumer group, so that the
- * pure rules can look them up. They lie in an array that is sorted by *place*: the partition, and
- * the sequence, or the version if the group reads one stream. In other groups, an event also gets
- * its *tag*, the hash of the key by which the group orders events.
+/* The known events lie in an array that is sorted by place. In an ordered group, each also gets its
+ * tag.
  *
  * Each gap between a scan's events is stored as an item without a record. A lookup can thus tell an
  * event that the scan passed over, because it is deleted or filtered out, from one that hasn't been

@@ -1,7 +1,6 @@
 /* The events that have been read from the disk for one request about a consumer group, in which the
  * pure rules look them up. All of them are committed, so what is known stays true while the request
- * waits for further reads. An event's *place* is its partition and its number: the sequence, or the
- * version if the group reads one stream. */
+ * waits for further reads. */
 #pragma once
 
 #include "proto/groups.h"

@@ -1,6 +1,4 @@
-/* A sorted array of pointers, searched by bisection, in which a bucket keeps its consumer groups
- * and a group its consumers. Each item begins with a `struct label`, and labels sort by key and
- * then by name. The array doesn't own its items. labels_add doesn't check for duplicates, and
+/* The list is an array, searched by bisection. labels_add doesn't check for duplicates, and
  * labels_remove requires that the label is there. */
 #include "bucketd/core/groups/labels.h"
 

@@ -1,21 +1,16 @@
-/* Keeps the *ledger*, a replica's consumer groups and timers (scheduled events and streams'
- * retention settings), in step with its log. Every replica has the view `committed`. A leader also
- * has `newest`, which includes its uncommitted decisions, is built when first needed, and is
- * dropped when it is deposed. So a truncation (`cut`) needs no undo in either. The timers have one
- * view, with their own undo.
+/* Keeps the ledger in step with the log.
  *
- * An entry's changes wait in a queue until the entry is committed, and a cut removes them from the
- * queue. The end of a segment waits in the same queue, with the timers as they were when it was
- * sealed (the `roll`). When that item comes out, `committed` has exactly the changes up to the
- * segment's last entry, and is written as the segment's snapshot.
+ * An entry's changes wait in a queue until the entry is committed, and a truncation removes them
+ * from the queue. The end of a segment waits in the same queue, with the timers as they were when
+ * it was sealed (the `roll`). When that item comes out, `committed` has exactly the changes up to
+ * the segment's last entry, and is written as the segment's snapshot.
  *
  * A start trusts a snapshot only if its last index and chain hash match the log. Otherwise it goes
  * back to an older snapshot, or to nothing, and replays the segments from there. If that fails too,
  * the ledger is lost: it offers no groups rather than wrong ones.
  *
- * A snapshot is *large* if it exceeds one disk block. *Pruning* removes old large ones, but keeps
- * the newest two files. Entries hold a group's decisions as encoded *changes*, which groups_apply
- * rejects if they don't fit the state before them. */
+ * A snapshot is large if it exceeds one disk block. groups_apply rejects changes that don't fit the
+ * state before them. */
 #include "bucketd/core/groups/ledger.h"
 
 #include <inttypes.h>
@@ -248,8 +243,7 @@ void ledger_on_entry(struct ledger *ledger, const struct wal_entry *entry)
     push(ledger, (struct uncommitted_item){.idx = entry->head->idx, .body = changes});
 }
 
-/* Applies the leader's decision to `newest`. Its entry reaches the queue separately, once it is in
- * the log. */
+/* The decision's entry reaches the queue separately, once it is in the log. */
 void ledger_on_decided(struct ledger *ledger, struct span changes, uint64_t now_ns)
 {
     bool fits = groups_apply(&ledger->newest, changes, now_ns);

@@ -1,7 +1,5 @@
-/* Keeps the reasons that consumers gave when they failed a pending event with XNACK. A reason may
- * quote personal data, so only the leader has it, in memory. The reasons are in one array that is
- * sorted by group and place (partition and number), and searched by bisection. Each item owns its
- * text. An empty text removes a reason, and beyond GROUP_REASONS_MAX further ones are dropped. */
+/* Keeps the reasons that consumers gave with XNACK, in one array that is sorted by group and place,
+ * and searched by bisection. Each item owns its text. */
 #include "bucketd/core/groups/reasons.h"
 
 #include "common/limits.h"

@@ -1,11 +1,5 @@
 /* The rules of consumer groups that deliver no events: creating, configuring, moving and destroying
- * groups, adding and removing consumers, and acknowledging or giving back (XNACK) events. The
- * leader calls one for each request, and logs the *changes* that it puts into the `decision`.
- *
- * A *part* is a group's state in one partition, and a *place* an event's partition and number. A
- * pending event's *holding* says who has it, and by which request (`token`). The event is *known*
- * once it was delivered or delayed, and *parked* when it has used up its deliveries. An *ordered*
- * group links pending events with the same *tag*, the hash of their ordering key, in a *chain*.
+ * groups, adding and removing consumers, and acknowledging or giving back (XNACK) events.
  *
  * Each rule only adds changes to the decision, and counts them in the reply. The exception is
  * rules_sweep, which frees consumers that the log never knew.
@@ -14,10 +8,9 @@
  * creates, and with each event that it gives back. The repeat of such a request therefore finds its
  * own token, changes nothing, and gets the same answer.
  *
- * A holder from HOLDER_FIRST on is a consumer. req->number is the operation's argument: where a
- * group begins, the bits of the settings to change, or XNACK's mode. SILENT doesn't count the
- * failed delivery, FAIL counts it, and FATAL parks the event, or leaves it to claims.
- * rules_is_spent tells whether a number of deliveries has reached the group's limit. */
+ * req->number is the operation's argument: where a group begins, the bits of the settings to
+ * change, or XNACK's mode. SILENT doesn't count the failed delivery, FAIL counts it, and FATAL
+ * parks the event, or leaves it to claims. */
 #include "bucketd/core/groups/rules.h"
 
 #include <stdlib.h>
@@ -178,8 +171,6 @@ void rules_acknowledge(struct decision *decision)
     }
 }
 
-/* Acknowledges the events of a two-phase commit that has committed. They have taken effect, so it
- * doesn't matter who holds them now. */
 void rules_settle(struct decision *decision, struct span places)
 {
     struct group_place place;
@@ -189,9 +180,6 @@ void rules_settle(struct decision *decision, struct span places)
     }
 }
 
-/* Acknowledges events in one transaction with appends to this partition key. ERR_CHANGED: an event
- * isn't pending, or an earlier one of its chain would stay so. ERR_CROSSSLOT: an event has another
- * key. */
 enum err rules_commit(struct decision *decision, struct span places,
                       const struct uuid *partition_key)
 {
@@ -232,8 +220,6 @@ static enum err commit_by_stream(struct decision *decision, struct span places,
     return err;
 }
 
-/* Checks as rules_commit does, for a two-phase commit: the events may have any key, and no change
- * is logged. The places must ascend. */
 enum err rules_prepare(struct decision *decision, struct span places)
 {
     struct buf *taken = &decision->touched;
@@ -340,8 +326,6 @@ static uint64_t backoff_ms(const struct rec_group_config *config, uint64_t deliv
     return min_u64(config->backoff_first_ms << doublings, config->backoff_max_ms);
 }
 
-/* Takes back the events of an answer that never reached its consumer, and uncounts that
- * delivery. */
 void rules_return(struct decision *decision)
 {
     const struct group *group = decision->group;

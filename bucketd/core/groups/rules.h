@@ -1,7 +1,5 @@
-/* The rules of consumer groups. docs/guides/groups.md explains them to users. A *part* is a group's
- * state in one partition, and a *place* an event's partition and number. An event is *pending*
- * until it is acknowledged, and *parked* once it has used up its deliveries. An *ordered* group
- * delivers the events of one *chain*, which share an ordering key, in order.
+/* The rules of consumer groups. docs/guides/groups.md explains them to users, and types.h has the
+ * terms.
  *
  * A rule reads a request and the groups, and alters neither. Its result is a decision: a list of
  * changes, and an answer. A decision that the log has no room for, or that needs events from the

@@ -1,8 +1,6 @@
-/* Applies the log's *changes* to a bucket's consumer groups in memory, and finds groups, consumers
- * and events. A group has one *part* for each partition that it reads: a cursor `next`, and the
- * *pending* events, which it has looked at and nobody has acknowledged. Changes name groups and
- * consumers (*holders*) by small numbers. A consumer that has only asked (an *asker*) has no
- * number, and only the leader knows it. A *parked* event has used up its deliveries.
+/* Applies the log's changes to a bucket's consumer groups in memory, and finds groups, consumers
+ * and events. A consumer that has only asked (an *asker*) has no number, and only the leader knows
+ * it.
  *
  * Every replica runs this code on the same changes, so the logged fields must depend on the changes
  * alone. `now_ns` only feeds the leader's fields.
@@ -78,8 +76,7 @@ bool groups_apply(struct groups *groups, struct span changes, uint64_t now_ns)
     return !reader.at.bad;
 }
 
-/* Moves the leader's cursors past events that a group doesn't show, without a log entry. `logged`
- * stays behind. */
+/* The cursors move past events that a group doesn't show. `logged` stays behind. */
 void groups_look_on(struct groups *groups, struct span changes)
 {
     struct change_reader reader = changes_read(changes);
@@ -138,8 +135,7 @@ uint32_t groups_free_number(const struct groups *groups)
     return slot_free(&groups->by_number, 0);
 }
 
-/* Returns how many of this bucket's partitions a group on this key reads. KEY_OF_GROUPS covers all
- * of them, and any other key at most one. */
+/* KEY_OF_GROUPS covers all partitions, and any other key at most one. */
 uint32_t groups_partitions(const struct groups *groups, const struct key *key, uint32_t *ret_first)
 {
     *ret_first = key->kind == KEY_OF_GROUPS ? groups->bucket : key->partition;

@@ -1,7 +1,6 @@
 /* The consumer groups of a bucket, in memory: how to change, save and find them. Replicas agree
- * because each applies the same *changes* from the log. A group has one *part* for each partition
- * that it reads, with a cursor and the pending (unacknowledged) events. A *holder* is the number by
- * which the log names a consumer. */
+ * because each applies the same changes from the log. A *holder* is the number by which the log
+ * names a consumer. */
 #pragma once
 
 #include "bucketd/core/groups/chains.h"

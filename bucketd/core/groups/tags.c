@@ -1,7 +1,6 @@
-/* A hash set of numbers other than 0, with open addressing and linear probing. Consumer groups use
- * it for *tags*, the hashes of the keys by which they order events. An empty cell is 0, and adding
- * 0 does nothing. The number of cells is a power of two, and the set is at most half full, so every
- * probe ends. Nothing is removed singly. */
+/* A hash set of numbers other than 0, with open addressing and linear probing. An empty cell is 0,
+ * and adding 0 does nothing. The number of cells is a power of two, and the set is at most half
+ * full, so every probe ends. Nothing is removed singly. */
 #include "bucketd/core/groups/tags.h"
 
 #define CELLS_MIN  64u

@@ -1,13 +1,12 @@
 /* Checks the *tickets* with which a consumer group's worker acknowledges, gives back or renews
  * events. A ticket names one delivery of an event, by the token of the request that delivered it. A
- * ticket holds while a consumer (a holder from HOLDER_FIRST on) has the event under that token.
- * Every later change of hands replaces the token, so a stale worker's ticket changes nothing.
+ * ticket holds while a consumer has the event under that token. Every later change of hands
+ * replaces the token, so a stale worker's ticket changes nothing.
  *
  * tickets_narrow reduces a request to the events whose tickets hold, and counts the others that are
  * still pending as `lost`. A repeated NACK finds its own token on the event, and passes too.
  * tickets_hold serves a transaction, which fails unless all of its tickets for this bucket hold.
- * *label then tells the client which one has failed. A *place* is an event's partition and number,
- * and a *pending* event one that isn't acknowledged. */
+ * *label then tells the client which one has failed. */
 #include "bucketd/core/groups/rules.h"
 
 #include "common/partition_map.h"

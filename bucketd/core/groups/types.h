@@ -2,7 +2,9 @@
  *
  * A group has one part for each partition that it reads. A part is a cursor, `next`, and the
  * pending events: those that the group has looked at and that nobody has acknowledged. An event's
- * number is its sequence in the partition, or its version if the group reads one stream.
+ * number is its sequence in the partition, or its version if the group reads one stream. An event's
+ * *place* is its partition and number. It is *parked* once it has used up its deliveries. A *token*
+ * names a request, and stays the same when that is repeated.
  *
  * Only changes (changes.h) alter the fields that all replicas agree on. Times on the monotonic
  * clock, and the other fields that are marked as the leader's, are in no log: they begin anew with

@@ -1,20 +1,14 @@
-/* Tells blocked consumers when their group has something to deliver, so that nobody polls. It runs
- * on the leader. Consumers wait in their nodes' netds, the processes that serve clients. Each group
- * with waiting consumers has a *wakeup*: a queue of those netds' links, and a timer. A woken netd
- * reads again, or *passes*. If it does neither within PATIENCE_NS, twice as many others are woken.
- * New events find their wakeups by stream, or through `clues`, an index of the groups' filters.
+/* Each group with waiting consumers has a *wakeup*: a queue of their netds' links, and a timer. A
+ * woken netd has PATIENCE_NS to read again or pass. New events find their wakeups by stream, or
+ * through `clues`, an index of the groups' filters.
  *
  * Whatever concerns the group only updates the wakeup's fields and sets the timer to now. `look`
- * then runs once, at the end of the turn (event-loop iteration), however many events have arrived.
- * It computes when a read will next find something. If that is now, it wakes the links that have
- * waited longest, and takes them off the queue. Otherwise it sets the timer to that time.
+ * then runs once, at the end of the turn, however many events have arrived. It computes when a read
+ * will next find something. If that is now, it wakes the links that have waited longest, and takes
+ * them off the queue. Otherwise it sets the timer to that time.
  *
  * No event is missed, because a wakeup stays due while `news_idx` exceeds `seen_idx`, and only a
- * read that has left nothing more raises `seen_idx`. A wakeup in vain only costs an empty read.
- *
- * A read's *claim* is the idle time after which it takes other consumers' events, in milliseconds
- * plus 1, or 0 for none. A group's *load* is its unacknowledged events that count towards the
- * limit. rules_free_ns tells when a lease or a delay of one of them ends. */
+ * read that has left nothing more raises `seen_idx`. A wakeup in vain only costs an empty read. */
 #include "bucketd/core/groups/wakeups.h"
 
 #include <stdlib.h>
@@ -184,9 +178,8 @@ static void note_news(struct wakeup *wakeup, uint64_t idx)
     wakeup->news_idx = idx;
 }
 
-/* A stream of another partition key may have the same name, and then wakes a group in vain. Notes a
- * committed event of the entry `idx`. Without `event`, all groups count as concerned. A timer's
- * `place` is 0 while it isn't set. */
+/* A stream of another partition key may have the same name, and then wakes a group in vain. A
+ * timer's `place` is 0 while it isn't set. */
 void wakeups_on_event(struct wakeups *wakeups, uint64_t idx, uint32_t partition,
                       const struct filter_event *event)
 {

@@ -1,7 +1,5 @@
-/* Copies a bucket's log during a *split*, which replaces each bucket (a *parent*) by several
- * *children*. A child is *staged* while it is built, and its leader is the *divider*. That asks
- * netd, the node's network process, for the parent's committed entries, one request at a time. It
- * appends its *share* of them, all that concerns its partitions, in its own term.
+/* Copies a parent's log into a child. The divider asks netd for the parent's committed entries, one
+ * request at a time, and appends its share of them in its own term.
  *
  * The log itself says how far the copy has come. Each run of copied entries stands between two
  * CHANGE_COPIED: the first opens it, and the second names the parent's last idx in it. A run is
@@ -11,10 +9,9 @@
  *
  * All else that share_entry needs is derived from the log: its consumer groups and open prepares.
  *
- * A *fence* stops the parent's writes, for one attempt (*round*) to switch to the children. It is
- * an odd `step` in the parent's log. There the divider compares the number of events, and appends a
- * BOUND entry at the parent's highest position in the global order, so that the child's next event
- * comes above those of its siblings. The step is *closed* once that is committed. */
+ * At a fence in the parent's log, the divider compares the number of events, and appends a BOUND
+ * entry at the parent's highest position, so that the child's next event comes above those of its
+ * siblings. The step is *closed* once that is committed. */
 #include "bucketd/core/split/split.h"
 
 #include <stdlib.h>

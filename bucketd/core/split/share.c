@@ -1,21 +1,5 @@
-/* Divides a bucket (the parent) into several (the children), for `restore --buckets` and for a
- * split. The caller passes each entry of the parent's log in order, and this file appends one
- * child's *share* of it to that child's log:
- *
- * - A transaction goes to the child with its partition. Its bytes stay, except that an event of
- *   `$deletions` names its own index in the log, which changes.
- * - A BOUND, the promise that later events have higher positions, goes to every child.
- * - A change of a consumer group goes to the children that have its partition, or else its group.
- * - A PREPARE of a two-phase commit is divided by its keys. Its SETTLED goes where it went.
- * - Raft's entries and a split's steps go to no child.
- *
- * Events keep their positions in the global order. Each bucket may assign only its own subset of
- * those, and the parent's is wider than the child's. A BOUND of POSITION_OLD_END, which is below
- * all stored positions and so promises nothing, says that once in each term (`marked_term`).
- *
- * An *emptied* event or prepare has lost its content to compaction. `$deletions` is the stream that
- * records deletions, and an *erasure* is one that must remove content from the disks.
- * ERR_CORRUPT means a malformed entry, and ERR_INVALID one that can't be divided. */
+/* Appends one child's share of each entry to that child's log, by the rules of share.h. The caller
+ * passes the entries of the parent's log in order. */
 #include "bucketd/core/split/share.h"
 
 #include <inttypes.h>
@@ -104,9 +88,8 @@ enum err share_mark_heritage(struct share *share, uint64_t term)
     return last_idx > share->marked_idx ? add_mark(share, term, last_idx + 1) : ERR_OK;
 }
 
-/* Returns the most bytes that share_entry writes for this entry. Only a record of `$deletions` can
- * grow, since it is compressed anew. A list of changes can't: whatever the child's changes state,
- * the parent's have stated before them. */
+/* Only a record of `$deletions` can grow, since it is compressed anew. A list of changes can't:
+ * whatever the child's changes state, the parent's have stated before them. */
 uint64_t share_bound(const struct wal_entry *entry)
 {
     struct event_read event;

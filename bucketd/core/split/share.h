@@ -17,9 +17,9 @@
  *   NOOP, CONFIG    belong to the parent's Raft group, and are left to the caller
  *   STEP            concerns only the parent
  *
- * Positions stay, so they lie in the parent's *lane*, the set of positions that a bucket may
- * assign, which is wider than the child's. A BOUND of POSITION_OLD_END, which promises nothing,
- * says so before the first such event of each term. */
+ * Positions stay, so they lie in the parent's lane (common/position.h), which is wider than the
+ * child's. A BOUND of POSITION_OLD_END, which promises nothing, says so before the first such event
+ * of each term. */
 #pragma once
 
 #include "bucketd/core/groups/changes.h"

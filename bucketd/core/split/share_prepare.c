@@ -1,7 +1,5 @@
-/* Divides a *prepare*, the log entry with a bucket's part of a two-phase commit, when that bucket
- * is divided into several (its children). A prepare lists the partition keys that the transaction
- * concerns, and the consumer groups' events that it acknowledges. A child gets those that lie in
- * its partitions, with all other fields unchanged, or no entry if there are none. */
+/* A child gets the prepare's keys and acknowledgements that lie in its partitions, with all other
+ * fields unchanged. */
 #include "bucketd/core/split/share_prepare.h"
 
 #include "common/partition_map.h"

@@ -1,13 +1,11 @@
-/* Serves a bucket's committed entries during a *split*, which replaces this bucket (the *parent*)
- * by several *children*. Each child's leader, its *divider*, asks for them. A job reads them from
- * the files, one read at a time for each child.
+/* Serves a parent's committed entries to the dividers of its children. A job reads them from the
+ * files, one read at a time for each child.
  *
  * The read checks every CRC and the log's hash chain, and then leaves out the transactions of the
  * child's siblings, so each event crosses the network once. A reply that reaches the commit index
  * also describes the log there: its `step`, its highest position, and the child's number of events.
- * An odd step is a *fence*, at which writes have stopped. That is how the divider learns of a
- * fence, and checks that it lacks nothing. Only a replica that is in sync answers, so that a
- * cut-off one holds up no attempt to switch. */
+ * That is how the divider learns of a fence, and checks that it lacks nothing. Only a replica that
+ * is in sync answers, so that a cut-off one holds up no attempt to switch. */
 #include "bucketd/core/split/split.h"
 
 #include <stdlib.h>
@@ -39,7 +37,7 @@ void source_on_request(struct split *split, uint32_t link, const struct msg_spli
                      events->config->bucket);
         return;
     }
-    /* The split's *plan* must have reached this node. Otherwise it could report an erasure as gone
+    /* The split's plan must have reached this node. Otherwise it could report an erasure as gone
      * while the child still has the content. */
     if (req->plan == 0 || req->plan != split->heard.plan) {
         request_fail(env, link, req->req_id, ERR_NOT_READY, "this node hasn't stored that plan");

@@ -1,11 +1,8 @@
-/* Judges how far a *staged* replica is, and tells each change to netd, the node's network process.
- * Such a replica belongs to a *child*, a new bucket that a split builds from its *parent* in the
- * background. The child's first replica, its *divider*, leads it and copies the parent's entries.
+/* Judges how far a staged replica is, and tells each change to netd.
  *
  * The stages are COPYING, NEAR (in sync, and moments behind the parent), READY (it would also
- * restart quickly, and its merges have caught up) and FAILED. A *round* stops the parents' writes
- * (a *fence*) to switch to the children. `closed_step` is the last fence up to which the divider
- * has committed everything.
+ * restart quickly, and its merges have caught up) and FAILED. `closed_step` is the last fence up to
+ * which the divider has committed everything.
  *
  * Reads are slow until merges have covered the copied segments with sorted runs and lookup tables,
  * so READY waits for that, from when netd says with `is_near` that the copy is complete everywhere.

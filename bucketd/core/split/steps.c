@@ -1,8 +1,7 @@
 /* Writes the plans and the steps of a split into the log of an old bucket (a parent).
  *
- * A *plan* names the new buckets and their nodes. A log's *step* is a counter that only rises, and
- * *fences* the log against writes while it is odd. SPLIT_STEP_SWITCHED fences it for good, and puts
- * the new buckets in service.
+ * A *plan* names the new buckets and their nodes. A log's step only rises. SPLIT_STEP_SWITCHED
+ * fences the log for good, and puts the new buckets in service.
  *
  * Only the leader of SPLIT_BUCKET decides, at the request of netd's coordinator. It checks each
  * change against the end of its log, uncommitted entries included. So a cancel lies at an even
@@ -10,9 +9,9 @@
  * has heard that all new buckets are complete. Nobody else learns of a change before it is
  * committed. The leaders of the other buckets then copy the step from netd into their logs.
  *
- * A *generation* identifies a store with one set of buckets. A plan belongs to the parents'
- * generation, and the children's generation is its identity. The plan is one of the bucket's own
- * records (groups/records.h). A request is answered when its entry is committed. */
+ * A plan belongs to the parents' generation (common/generation.h), and the children's generation is
+ * its identity. The plan is one of the bucket's own records (groups/records.h). A request is
+ * answered when its entry is committed. */
 #include "bucketd/core/split/split.h"
 
 #include <inttypes.h>
@@ -110,9 +109,9 @@ static enum err decide(struct split *split, const struct msg_split_req *req, con
 
 /* A restore trusts readers' checkpoints only if its backup's generation is among the store's
  * histories (proto/lineage.c). So the children's generation gets a history that shares every
- * position. A history is one line of the store's life between restores. A store that has never
- * recorded one first gets its initial history, whose id comes from the cluster's id or from its
- * log's bootstrap id (`birth`). A split is no restore, so `restored` is carried over. */
+ * position. A store that has never recorded one first gets its initial history, whose id comes from
+ * the cluster's id or from its log's bootstrap id (`birth`). A split is no restore, so `restored`
+ * is carried over. */
 static enum err begin_plan(struct split *split, struct span lineage, struct msg_split_plan plan,
                            uint32_t random)
 {

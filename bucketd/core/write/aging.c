@@ -19,8 +19,7 @@
  * too. But such a bucket writes one only when it has just committed events, or stops.
  *
  * A record is logged among the changes of consumer groups, so it needs their data format
- * (`may_have_groups`). The clock has AGE_CLOCK_OFFSET_MS added, which leaves room for events that
- * are older than the machine's boot. */
+ * (`may_have_groups`). */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>
