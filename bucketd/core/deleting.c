@@ -72,7 +72,7 @@ void deleting_open(struct bucket *bucket)
     const bool is_upgraded = deletions->done.flaw == ERASED_WITHOUT_EVIDENCE;
     const bool is_believed = check_done(bucket);
     /* An interrupted rewrite of a segment may have left a file with erased content. If that can't
-     * be removed, the progress is forgotten, so that the next round removes it. */
+     * be removed, the progress is forgotten, so that the next pass removes it. */
     const enum err err = rewrite_remove(env->disk);
     if (err != ERR_OK) {
         log_warn(env->log, "deletion.leftover", "error=%s", err_name(err));
@@ -88,7 +88,7 @@ void deleting_open(struct bucket *bucket)
         deletions->since_ms = env->ops->clock_ms(env);
 }
 
-/* Forgets the record of the last round and returns false, unless it was made for this log and these
+/* Forgets the record of the last pass and returns false, unless it was made for this log and these
  * files. */
 static bool check_done(struct bucket *bucket)
 {
@@ -110,7 +110,7 @@ static bool check_done(struct bucket *bucket)
               "file=segments/erased why=\"%s\" effect=\"all deletions are looked at again\"", why);
     erased_clear(done);
     const enum err err = erased_remove(env->disk);
-    (void)err; /* The next round replaces the file, and each start until then checks it again. */
+    (void)err; /* The next pass replaces the file, and each start until then checks it again. */
     return false;
 }
 
@@ -179,7 +179,7 @@ static bool is_whole(void *ctx)
     return (raft_is_alone(bucket->raft) || state.voter) && !bucket->segments.holed;
 }
 
-/* Reads and rounds wait for deletions that couldn't be read. Returns when to try loading them
+/* Reads and passes wait for deletions that couldn't be read. Returns when to try loading them
  * again, or UINT64_MAX. */
 static uint64_t reload(struct bucket *bucket, uint64_t now)
 {

@@ -63,7 +63,7 @@ enum err task_decide(struct group_task *task)
                      "can't read where the key's events end: stored data is corrupt");
         return err;
     }
-    if (decision->wishes.len == 0 || !task_may_read(task) || task->rounds++ >= ROUNDS_MAX)
+    if (decision->wishes.len == 0 || !task_may_read(task) || task->fetches++ >= FETCHES_MAX)
         return carry_out(task, groups, group);
     task->wishes.len = task->wished = 0;
     buf_append_span(&task->wishes, buf_span(&decision->wishes));

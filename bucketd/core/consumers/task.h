@@ -6,10 +6,10 @@
 
 #include "bucketd/core/consumers/consumers.h"
 
-/* The most events and rounds that one task reads, so that it holds up no append. Its answer then
- * says to ask again. */
-#define LOOKED_MAX 10000u
-#define ROUNDS_MAX 8u
+/* The most events that one task reads, and the most times that it fetches some, so that it holds up
+ * no append. Its answer then says to ask again. */
+#define LOOKED_MAX  10000u
+#define FETCHES_MAX 8u
 
 struct group_task {
     struct queued_request request;
@@ -27,7 +27,7 @@ struct group_task {
 
     struct buf wishes;      /* struct wish: what the last decision needs */
     size_t wished;          /* how many of the wishes were read */
-    uint32_t rounds;        /* how many decisions had wishes */
+    uint32_t fetches;       /* how many decisions had wishes */
     bool spent;             /* A scan has used up its budget, so the task reads no more. */
     struct lag_count lag;   /* only for GROUP_INFO */
     struct pager_wait wait; /* waits for the index pages of the stream */

@@ -249,7 +249,7 @@ static void apply(struct deletions *deletions, const struct queued *head, struct
 }
 
 /* `since_ms` is the time of the oldest waiting erasure, and `newer_ms` that of the oldest since the
- * last round began. 0 means none. */
+ * last pass began. 0 means none. */
 static void add_erasures(struct deletions *deletions, const struct queued *head,
                          const struct deletion *deletion)
 {
@@ -306,11 +306,11 @@ uint64_t deletions_fullness(const struct deletions *deletions)
     return 100 * places / deletions->erasures_max;
 }
 
-/* --- rounds --- */
+/* --- passes --- */
 
 /* The goal has the committed entries, and for each partition the length of its `$deletions`.
  * Erasures from now on belong to the next pass. */
-void deletions_begin_round(struct deletions *deletions, struct erased *ret_goal)
+void deletions_begin_pass(struct deletions *deletions, struct erased *ret_goal)
 {
     const struct wal_config *config = wal_settings(deletions->wal);
     const size_t slots = slot_count(config->bucket, config->bucket_count, config->partition_count);
@@ -326,11 +326,11 @@ void deletions_begin_round(struct deletions *deletions, struct erased *ret_goal)
     buf_append_zeros(&ret_goal->versions, slots * sizeof(uint64_t) - deletions->lengths.len);
     buf_append_span(&ret_goal->fingerprints, buf_span(&deletions->fingerprints));
     buf_append_zeros(&ret_goal->fingerprints, ret_goal->versions.len - deletions->fingerprints.len);
-    deletions->waiting.round++;
+    deletions->waiting.pass++;
     deletions->newer = deletions->newer_ms = 0;
 }
 
-void deletions_end_round(struct deletions *deletions, struct erased *goal)
+void deletions_end_pass(struct deletions *deletions, struct erased *goal)
 {
     erased_clear(&deletions->done);
     deletions->done = *goal;

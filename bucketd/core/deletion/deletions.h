@@ -9,12 +9,12 @@
  * (repair/reclaim.h).
  *
  * If an event of `$deletions` can't be read, nobody knows what it erases. All earlier events of its
- * partition that have content are then *withheld*: reading them fails, and no round is recorded.
+ * partition that have content are then *withheld*: reading them fails, and no pass is recorded.
  *
  * An erasure also takes the hidden copies of other events out of its whole bucket. When a bucket is
  * divided (split/share.h), the erasure's record goes to one child, but every child has such copies.
  * So a divided log has a *heritage*: a number that is 0 in other logs, and changes with each mark
- * of a division. A round erases if the last one has seen another heritage. */
+ * of a division. A pass erases if the last one has seen another heritage. */
 #pragma once
 
 #include "bucketd/core/deletion/erasures.h"
@@ -57,15 +57,15 @@ struct deletions {
     struct buf lengths;      /* uint64_t by slot: the length of `$deletions` */
     struct buf fingerprints; /* uint64_t by slot: that of its last event (erased.h) */
     struct buf withheld;     /* uint64_t by slot: the events below this sequence are withheld */
-    struct erasures waiting; /* the erasures that no round has carried out yet */
-    /* the deletions since the last round, and those that recovery has met */
+    struct erasures waiting; /* the erasures that no pass has carried out yet */
+    /* the deletions since the last pass, and those that recovery has met */
     struct touched touched;
     uint64_t since_ms;  /* the time of the oldest waiting erasure, or 0 */
-    uint64_t newer_ms;  /* the same, among the erasures since the last round began */
-    uint64_t newer;     /* the events of `$deletions` since the last round began */
+    uint64_t newer_ms;  /* the same, among the erasures since the last pass began */
+    uint64_t newer;     /* the events of `$deletions` since the last pass began */
     bool incomplete;    /* Some deletions couldn't be read, and may be readable later. */
     uint64_t heritage;  /* set by the bucket before each turn of compaction */
-    struct erased done; /* the record of the last round */
+    struct erased done; /* the record of the last pass */
 };
 
 void deletions_release(struct deletions *deletions);
@@ -80,7 +80,7 @@ static inline bool deletions_are_queued(const struct deletions *deletions)
     return !uncommitted_is_empty(&deletions->queue);
 }
 
-/* Applies a committed event of `$deletions` that no round has carried out yet. */
+/* Applies a committed event of `$deletions` that no pass has carried out yet. */
 void deletions_take(struct deletions *deletions, const struct event_view *event);
 /* Notes how many events of this partition's `$deletions` are committed, and the last one's
  * fingerprint. */
@@ -118,7 +118,7 @@ void deletions_hide(const struct deletions *deletions, struct event_view *event)
 /* Returns how much of their limit the waiting erasures take, in percent. */
 uint64_t deletions_fullness(const struct deletions *deletions);
 
-/* Begins a round. *ret_goal describes all that is committed now, which the round will carry out. */
-void deletions_begin_round(struct deletions *deletions, struct erased *ret_goal);
-/* Ends a round whose goal is recorded in the file. Takes over *goal. */
-void deletions_end_round(struct deletions *deletions, struct erased *goal);
+/* Begins a pass. *ret_goal describes all that is committed now, which the pass will carry out. */
+void deletions_begin_pass(struct deletions *deletions, struct erased *ret_goal);
+/* Ends a pass whose goal is recorded in the file. Takes over *goal. */
+void deletions_end_pass(struct deletions *deletions, struct erased *goal);

@@ -16,14 +16,14 @@
 struct erased {
     uint64_t idx;         /* The erasures up to this entry are carried out. */
     uint64_t uncut;       /* No segment below this one has cut entries, or prepares with content. */
-    uint32_t planned_end; /* The last round with trims has ended before this segment. */
-    bool minds_tags;      /* The round that set `uncut` has left no trimmed event with tags. */
+    uint32_t planned_end; /* The last pass with trims has ended before this segment. */
+    bool minds_tags;      /* The pass that set `uncut` has left no trimmed event with tags. */
     /* uint64_t by slot: the first version of `$deletions` that may still wait */
     struct buf versions;
-    uint64_t heritage;     /* the log's heritage (deletions.h) when the last round began */
-    uint64_t heritage_idx; /* the `idx` of the first round that has seen it */
+    uint64_t heritage;     /* the log's heritage (deletions.h) when the last pass began */
+    uint64_t heritage_idx; /* the `idx` of the first pass that has seen it */
 
-    uint32_t stamp;          /* what the last round with erasures wrote into the runs, or 0 */
+    uint32_t stamp;          /* what the last pass with erasures wrote into the runs, or 0 */
     struct buf fingerprints; /* uint64_t by slot: that of the event before the slot's version */
     struct buf editions;     /* struct erased_edition */
     enum { ERASED_SOUND, ERASED_CORRUPT, ERASED_WITHOUT_EVIDENCE } flaw; /* why it is empty */
@@ -44,7 +44,7 @@ void erased_complete_editions(struct erased *erased, struct disk *disk,
 /* The next three are durable when they return. */
 enum err erased_write(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
                       const struct erased *erased) MUST_CHECK;
-/* Announces a segment's next edition, so that the file outlasts a round that is interrupted. */
+/* Announces a segment's next edition, so that the file outlasts a pass that is interrupted. */
 enum err erased_announce(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
                          struct erased_edition change) MUST_CHECK;
 enum err erased_remove(struct disk *disk) MUST_CHECK;

@@ -17,7 +17,7 @@
 
 struct record {
     struct erasure_range range;
-    uint32_t round;
+    uint32_t pass;
     uint16_t partition;
     bool is_single; /* The version is range.from. */
     uint8_t name_len;
@@ -118,11 +118,11 @@ bool erasures_next(const struct erasures *erasures, size_t *at, struct erasure *
 
 void erasures_drop_older(struct erasures *erasures)
 {
-    struct erasures kept = {.seed = erasures->seed, .round = erasures->round};
+    struct erasures kept = {.seed = erasures->seed, .pass = erasures->pass};
     struct erasure erasure;
     for (size_t before = 0, at = 0; erasures_next(erasures, &at, &erasure); before = at) {
         const struct record *record = record_at(erasures, before);
-        if (record->round == erasures->round)
+        if (record->pass == erasures->pass)
             take(&kept, &erasure, version_of(record));
     }
     erasures_clear(erasures);
@@ -177,7 +177,7 @@ static void take(struct erasures *erasures, const struct erasure *erasure, uint6
     }
     record->range.from = min_u64(record->range.from, erasure->range.from);
     record->range.below = max_u64(record->range.below, erasure->range.below);
-    record->round = erasures->round;
+    record->pass = erasures->pass;
 }
 
 static struct record *find(const struct erasures *erasures, uint32_t partition, struct span stream,

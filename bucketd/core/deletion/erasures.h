@@ -20,8 +20,8 @@ struct erasure {
 
 /* A zeroed set is empty. */
 struct erasures {
-    uint64_t seed;  /* random, because clients choose the names */
-    uint32_t round; /* the round with which additions are labelled */
+    uint64_t seed; /* random, because clients choose the names */
+    uint32_t pass; /* the pass with which additions are labelled */
     struct table table;
     struct buf records;
 };
@@ -46,7 +46,7 @@ bool erasures_copy_next(struct erasures *erasures, const struct erasures *other,
                         uint32_t *ret_partition, struct span *ret_stream);
 /* Iterates over the set, with *at as above. */
 bool erasures_next(const struct erasures *erasures, size_t *at, struct erasure *ret_erasure);
-/* Forgets the members that weren't added or widened in the current round. */
+/* Forgets the members that weren't added or widened in the current pass. */
 void erasures_drop_older(struct erasures *erasures);
 
 /* Counts the members: single versions and ranges. */

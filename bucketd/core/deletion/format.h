@@ -25,7 +25,7 @@ _Static_assert(sizeof(struct erased_evidence) == 24, "fixed layout");
 /* A segment that was rewritten. Either edition lacks all content that the file calls erased. */
 struct erased_edition {
     uint64_t segment;
-    uint64_t edition; /* the one that the round has left */
-    uint64_t next;    /* the one that a later round is about to put in its place, or the same */
+    uint64_t edition; /* the one that the pass has left */
+    uint64_t next;    /* the one that a later pass is about to put in its place, or the same */
 };
 _Static_assert(sizeof(struct erased_edition) == 24, "fixed layout");

@@ -134,7 +134,7 @@ static void begin_pass(struct reclaim *reclaim)
 {
     struct deletions *deletions = reclaim->config.deletions;
     struct wal *wal = reclaim->config.wal;
-    deletions_begin_round(deletions, &reclaim->goal);
+    deletions_begin_pass(deletions, &reclaim->goal);
     reclaim->due_ns = UINT64_MAX;
     reclaim->checkpointed = 0;
     reclaim->goal_rises = deletions->rises;
@@ -197,7 +197,7 @@ static void begin_checkpoint(struct reclaim *reclaim)
 {
     struct deletions *deletions = reclaim->config.deletions;
     reclaim->checkpointed += deletions->newer;
-    deletions_begin_round(deletions, &reclaim->goal);
+    deletions_begin_pass(deletions, &reclaim->goal);
     reclaim->goal.idx = deletions->done.idx;
     reclaim->goal_rises = reclaim->rises;
     reclaim->erases = reclaim->removes_aside = reclaim->trims = false;
@@ -245,7 +245,7 @@ static void end_pass(struct reclaim *reclaim, uint64_t now, enum err err)
     if (reclaim->erases)
         reclaim->config.on_erased(reclaim->config.ctx, reclaim->goal.idx);
     log_debug(env->log, "deletion.done", "idx=%" PRIu64, reclaim->goal.idx);
-    deletions_end_round(reclaim->config.deletions, &reclaim->goal);
+    deletions_end_pass(reclaim->config.deletions, &reclaim->goal);
 }
 
 static void step(struct reclaim *reclaim, uint64_t now)

@@ -71,7 +71,7 @@ struct split {
     bool has_told;
     /* The wait for merges (stage.c). Its fields are 0 until the copy is complete. */
     uint64_t awaited_end, awaited_count; /* the segments that merges are to cover */
-    uint64_t first_round;                /* how many rounds of compaction had begun before */
+    uint64_t first_pass;                 /* how many passes of compaction had begun before */
     bool has_merged;                     /* The wait is over. */
 };
 

@@ -9,7 +9,7 @@
  * The wait always ends, because slow reads are better than a split without end:
  * - Segments that follow the copy count only if merges are far behind, and are catching up.
  * - Compaction pauses merges, and may drop their files again and again. So the wait ends when it
- *   has begun ROUNDS_MAX passes, between which merges have had their turn.
+ *   has begun PASSES_MAX passes, between which merges have had their turn.
  *
  * After the switch, recovery reads the newest segment of each child while clients wait. So once
  * those merges are done, the replica begins a new segment whenever its own exceeds LEAVE_BYTES. */
@@ -20,7 +20,7 @@
 /* A divider is near its parent if it has had all committed entries so recently. */
 #define NEAR_NS_MAX (2000 * NS_PER_MS)
 #define LOOK_NS     (500 * NS_PER_MS)
-#define ROUNDS_MAX  2U
+#define PASSES_MAX  2U
 
 static void await_merges(struct split *split, struct stage_merges merges);
 static bool is_divider(const struct split *split);
@@ -54,12 +54,12 @@ static void await_merges(struct split *split, struct stage_merges merges)
 {
     const struct events *events = split->events;
     const uint64_t end = wal_segment(events->wal) + 1;
-    const uint64_t round = events->deletions->waiting.round;
+    const uint64_t pass = events->deletions->waiting.pass;
     if (split->awaited_end == 0) {
         split->awaited_end = split->awaited_count = end;
-        split->first_round = round;
+        split->first_pass = pass;
     }
-    if (round - split->first_round >= ROUNDS_MAX) {
+    if (pass - split->first_pass >= PASSES_MAX) {
         split->has_merged = true;
     } else if (events->segments->sealing == 0 && merges.covered >= split->awaited_end - 1) {
         const uint64_t added = end - min_u64(end, split->awaited_end);

@@ -1,8 +1,7 @@
 /* Tests the sets of deleted events, and their bounds on memory. For each stream, a set has any
  * number of single versions, and at most one range, which widens to cover all that is added to it.
- * Members are labelled with a *round* (a pass of compaction), so that the older ones can be
- * dropped. `touched` is such a set of streams with new deletions, which gives up when it grows too
- * large.
+ * Members are labelled with a pass of compaction, so that the older ones can be dropped. `touched`
+ * is such a set of streams with new deletions, which gives up when it grows too large.
  *
  * A member is named by its partition (1 here), stream and version. A range is {from, below}, and
  * erasures_drop_below shrinks only the range, not the single versions. */
@@ -44,14 +43,14 @@ START_TEST(a_range_grows_at_both_ends_and_shrinks_from_below)
 }
 END_TEST
 
-START_TEST(a_round_keeps_what_was_added_or_repeated_since_it_began)
+START_TEST(a_pass_keeps_what_was_added_or_repeated_since_it_began)
 {
     struct erasures set = {0}, copy = {0};
     struct erasure first;
     size_t at = 0;
     erasures_add(&set, 1, STREAM, 3);
     erasures_add(&set, 1, STREAM, 5);
-    set.round++;
+    set.pass++;
     erasures_add(&set, 1, STREAM, 5);
     erasures_add_below(&set, 1, STREAM, 2);
     erasures_add_all(&copy, &set);
@@ -97,7 +96,7 @@ int main(void)
 {
     TCase *tcase = tcase_create("erasures");
     tcase_add_test(tcase, a_range_grows_at_both_ends_and_shrinks_from_below);
-    tcase_add_test(tcase, a_round_keeps_what_was_added_or_repeated_since_it_began);
+    tcase_add_test(tcase, a_pass_keeps_what_was_added_or_repeated_since_it_began);
     tcase_add_test(tcase, too_many_touched_streams_are_forgotten_for_good);
     tcase_add_test(tcase, a_long_name_takes_the_room_of_several_erasures);
     return run_case(tcase);
