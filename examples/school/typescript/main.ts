@@ -1,8 +1,8 @@
-// Starts the school example, a service with wallets and course enrolments on SierraDB. Its worker frees a place when
-// the fee is overdue, and its read model keeps a report in SQL.
+// Starts the school example, a service with wallets and course enrolments on SierraDB. Its workers free a place when
+// the fee is overdue, and forget a student on request. Its read model keeps a report in SQL.
 //
-// Without an argument, it runs both beside the tutorial's tour. With "serve", it runs them until SIGTERM. With "report",
-// it only brings the report up to date, and prints it.
+// Without an argument, it runs these beside the tutorial's tour. With "serve", it runs them until SIGTERM. With
+// "report", it only brings the report up to date, and prints it.
 
 import { PGlite } from "@electric-sql/pglite";
 import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-http";
@@ -10,19 +10,29 @@ import { BatchSpanProcessor, NodeTracerProvider } from "@opentelemetry/sdk-trace
 import { Client } from "sierradb";
 import { tracingHooks } from "sierradb/opentelemetry";
 import { Report } from "./report.js";
-import { codec, freePlace } from "./school.js";
+import { codec, forgetStudent, freePlace } from "./school.js";
 import { tour } from "./tour.js";
+
+const secret = Buffer.from(process.env.SCHOOL_SECRET ?? "", "base64");
+if (secret.length !== 32) {
+  console.error("SCHOOL_SECRET must be 32 bytes in base64: export SCHOOL_SECRET=$(head -c 32 /dev/urandom | base64)");
+  process.exit(1);
+}
 
 const exporters = process.env.OTEL_EXPORTER_OTLP_ENDPOINT ? [new OTLPTraceExporter()] : [];
 const tracing = new NodeTracerProvider({ spanProcessors: exporters.map((one) => new BatchSpanProcessor(one)) });
 tracing.register();
 
-const db = new Client(process.env.SIERRADB_URL, { codec, hooks: tracingHooks() });
+const db = new Client(process.env.SIERRADB_URL, { codec, secrets: [secret], hooks: tracingHooks() });
 await db.ping();
 const pg = await PGlite.create("report");
 const report = new Report(db, pg);
-// This consumer group gets the events of the type FeeOverdue, from all streams.
-const work = () => db.work({ key: "$et-FeeOverdue", name: "places" }, freePlace, { concurrency: 4 });
+// Each consumer group gets the events of one type, from all streams.
+const work = () =>
+  Promise.all([
+    db.work({ key: "$et-FeeOverdue", name: "places" }, freePlace, { concurrency: 4 }),
+    db.work({ key: "$et-ForgetRequested", name: "privacy" }, forgetStudent(db)),
+  ]);
 
 try {
   if (process.argv[2] === "serve") {

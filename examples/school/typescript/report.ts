@@ -1,8 +1,8 @@
 // The school example's read model: each student's email and balance, in PostgreSQL. PGlite runs that inside the
 // process; with a server, use the same SQL, and `() => pool.connect()`.
 //
-// The library calls `apply` for each event and `erase` for each erasure, which says that events have lost their
-// content. It stores its checkpoint in the same transaction, so each counts once.
+// The library calls `apply` for each event, `erase` when events have lost their content, and `forget` when a student's
+// key is erased. It stores its checkpoint in the same transaction, so each counts once.
 
 import type { PGlite, Transaction } from "@electric-sql/pglite";
 import type { Client, Erasure, ReadModel, RecordedEvent } from "sierradb";
@@ -14,7 +14,7 @@ export class Report {
 
   constructor(db: Client<School>, pg: PGlite) {
     this.#pg = pg;
-    this.model = db.readModel("report-1", () => pg, { match: ["student-*", "wallet-*"], setup, apply, erase });
+    this.model = db.readModel("report-2", () => pg, { match: ["student-*", "wallet-*"], setup, apply, erase, forget });
   }
 
   /** Waits until the running model has all that is stored now. */
@@ -33,15 +33,18 @@ async function setup(sql: Transaction): Promise<void> {
 async function apply(sql: Transaction, event: RecordedEvent<School>): Promise<void> {
   const student = await addStudent(sql, event.stream);
   if (event.type === "Registered") {
-    await sql.query("UPDATE students SET email = $1 WHERE name = $2", [event.data.email, student]);
+    await sql.query("UPDATE students SET email = $1 WHERE name = $2", [event.data.email.value, student]);
   } else {
     await sql.query("UPDATE students SET balance = balance + $1 WHERE name = $2", [balance.evolve(0, event), student]);
   }
 }
 
 async function erase(sql: Transaction, { stream }: Erasure): Promise<void> {
-  if (!stream.startsWith("student-")) return;
-  await sql.query("UPDATE students SET email = NULL WHERE name = $1", [await addStudent(sql, stream)]);
+  if (stream.startsWith("student-")) await forget(sql, await addStudent(sql, stream));
+}
+
+async function forget(sql: Transaction, student: string): Promise<void> {
+  await sql.query("UPDATE students SET email = NULL WHERE name = $1", [student]);
 }
 
 /** Returns the name of the student to whom a stream belongs, who then has a row. */

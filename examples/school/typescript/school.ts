@@ -1,16 +1,18 @@
 // The school example's events and rules. A wallet can't be overdrawn, and a course has PLACES places. An enrolment
 // schedules FeeOverdue, at which the worker's handler `freePlace` frees the place, unless the fee is paid first.
+// A student's email is personal, so it is encrypted under a key of that student, which `forgetStudent` erases.
 //
 // Each rule reads through a view and returns events, which the client stores only if what was read hasn't changed. So
 // `given` can test a rule without a server.
 
-import { type Fold, type Handler, jsonCodec, type NewEvent, type View } from "sierradb";
+import { type Client, type Fold, type Handler, jsonCodec, type NewEvent, type Personal, type View } from "sierradb";
 
 export type School =
   | { type: "Deposited" | "Received" | "Paid"; data: { amount: number } }
   | { type: "Enrolled" | "Expired" | "FeeOverdue"; data: Place }
   | { type: "FeePaid" }
-  | { type: "Registered"; data: { email: string } };
+  | { type: "Registered"; data: { email: Personal<string> } }
+  | { type: "ForgetRequested" | "Forgotten"; data: { student: string } };
 
 type Place = { student: string; course: string };
 type Events = Promise<NewEvent<School>[]>;
@@ -25,6 +27,8 @@ export const codec = jsonCodec<School>({
   FeeOverdue: {},
   FeePaid: {},
   Registered: {},
+  ForgetRequested: {},
+  Forgotten: {},
 });
 
 const PLACES = 2;
@@ -75,6 +79,15 @@ export async function payFee(view: View<School>, place: Place): Events {
 
 export const freePlace: Handler<School> = (_, event) =>
   event.type === "FeeOverdue" ? placeEvent("Expired", event.data) : [];
+
+/** `forget` may be repeated, so it does no harm that a handler can run twice. */
+export function forgetStudent(db: Client<School>): Handler<School> {
+  return async (_, event) => {
+    if (event.type !== "ForgetRequested") return [];
+    await db.forget(event.data.student);
+    return { stream: event.stream, type: "Forgotten", data: event.data };
+  };
+}
 
 /** The hash tag in braces gives all places the partition key "school", whose streams the query in `enrol` reads. */
 function placeEvent(type: "Enrolled" | "Expired", data: Place): NewEvent<School> {

@@ -1,22 +1,19 @@
 // Runs the tutorial's steps against an empty store, and prints their results: a payment that is submitted twice but
-// made once, a transfer, enrolments, and an erasure. A course has two places, so Eve is refused until Bob's expires:
-// his fee is overdue after a second, and the caller's worker then frees his place.
+// made once, a transfer, enrolments, and a request to be forgotten. A course has two places, so Eve is refused until
+// Bob's expires: his fee is overdue after a second, and the caller's worker then frees his place.
 //
 // `decide` stores the events that a rule returns, and only once for a command's id. Ann keeps 90 after her coffee, and
-// Bob can't pass on 31 of his 30. Erasing Bob's stream removes his email from the report, and `waitUntilGone` waits
-// until no disk has it.
+// Bob can't pass on 31 of his 30. Forgetting Bob removes his email from the report, and leaves his balance.
+// `waitUntilGone` waits until no disk has his key.
 
-import type { Client } from "sierradb";
+import { type Client, Personal } from "sierradb";
 import type { Report } from "./report.js";
 import { balance, enrol, pay, payFee, Refused, type School, transfer } from "./school.js";
 
 export async function tour(db: Client<School>, report: Report): Promise<void> {
   await payments(db);
   await enrolments(db);
-  await db.append({ stream: "student-bob", type: "Registered", data: { email: "bob@example.org" } });
-  console.log(await report.text());
-  console.log(await db.waitUntilGone(await db.erase("student-bob")));
-  console.log(await report.text());
+  await forgetting(db, report);
 }
 
 function tellRefusal(error: unknown): void {
@@ -53,4 +50,18 @@ async function enrolments(db: Client<School>): Promise<void> {
     break;
   }
   await db.decide((view) => enrol(view, eve));
+}
+
+async function forgetting(db: Client<School>, report: Report): Promise<void> {
+  // The subject "bob" stays visible, as the names of streams do. So a real school would use random ids for both.
+  await db.append({
+    stream: "student-bob",
+    type: "Registered",
+    data: { email: new Personal("bob", "bob@example.org") },
+  });
+  console.log(await report.text());
+  await db.append({ stream: "student-bob", type: "ForgetRequested", data: { student: "bob" } });
+  for await (const { type } of db.follow("student-bob")) if (type === "Forgotten") break;
+  console.log(await db.waitUntilGone(await db.forget("bob"))); // a repeat, which gets a receipt
+  console.log(await report.text());
 }
