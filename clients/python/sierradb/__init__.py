@@ -7,6 +7,7 @@ from .errors import (
     ConflictError,
     DecodingError,
     Error,
+    ForgottenError,
     Park,
     RefusedError,
     RestoredError,
@@ -18,6 +19,7 @@ from .folding import Snapshots
 from .hooks import Hooks
 from .model import Batch, Erased, Erasure, Event, Group, NewEvent, Outcome, Query, Versions
 from .model_watching import ModelStatus, ModelTimeoutError
+from .personal import Personal
 from .read_models import AsyncReadModel, ReadModel
 
 __all__ = [
@@ -33,6 +35,7 @@ __all__ = [
     "Erasure",
     "Error",
     "Event",
+    "ForgottenError",
     "Group",
     "Hooks",
     "ModelStatus",
@@ -40,6 +43,7 @@ __all__ = [
     "NewEvent",
     "Outcome",
     "Park",
+    "Personal",
     "Query",
     "ReadModel",
     "RefusedError",

@@ -13,7 +13,7 @@ import asyncio
 import contextlib
 import inspect
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any, Self, Unpack
 from uuid import UUID
@@ -62,7 +62,7 @@ class AsyncClient:
     """A client that tasks may share, even across event loops. An append whose task is cancelled may still be stored.
 
     Each request is retried on the next node for `timeout` seconds. With `routes`, it goes straight to the leader of its
-    stream's shard. `options` are redis-py's, for all URLs."""
+    stream's shard. `options` are redis-py's, for all URLs. Personal fields need `secrets`, of 32 random bytes each."""
 
     def __init__(
         self,
@@ -71,9 +71,11 @@ class AsyncClient:
         routes: bool = True,
         hooks: Hooks | None = None,
         idle_timeout: float | None = 30,
+        secrets: Sequence[bytes] | None = None,
         **options: Any,
     ) -> None:
-        self._session = Session(Nodes(urls or ["redis://localhost:9090"], options, routes=routes), timeout, hooks)
+        nodes = Nodes(urls or ["redis://localhost:9090"], options, routes=routes)
+        self._session = Session(nodes, timeout, hooks, secrets)
         self._connections = Connections(idle_timeout)
         self._session.places.connection_queues = self._connections.queues
         self._links = Links(self._session, is_async=True)
@@ -171,7 +173,7 @@ class AsyncClient:
         """Defines a read model in SQL, whose `start` applies each event of `key` ($all) to its tables exactly once.
 
         `connect` opens a new connection of aiosqlite or of psycopg's AsyncConnection. The handlers `setup(sql)`,
-        `apply(sql, event)` and `erase(sql, erasure)` await the calls of the cursor `sql`."""
+        `apply(sql, event)`, `erase(sql, erasure)` and `forget(sql, subject)` await the calls of the cursor `sql`."""
         return AsyncReadModel(self.run, Definition(self._links, name, connect, **options), self._workers)
 
     async def work(
@@ -215,6 +217,10 @@ class AsyncClient:
     async def erase_tag(self, tag: str) -> list[str]:
         """Erases all events with this tag, and returns their streams."""
         return await self.run(erasing.erase_tag(self._session, tag))
+
+    async def forget(self, subject: str) -> Erased:
+        """Erases the subject's key for good, so that all its personal values read as None. It needs no secret."""
+        return await self.run(erasing.forget(self._session, subject))
 
     async def wait_until_gone(
         self, *streams: Erased | str, timeout: float | None = None, stop: Stop | None = None

@@ -11,7 +11,7 @@ content for good, and to trim a stream is to drop its oldest events."""
 
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent import futures
 from typing import Any, Self, Unpack
 from uuid import UUID
@@ -67,6 +67,9 @@ class Client:
     Each request is retried on the next node for `timeout` seconds. That time also bounds `append`, `decide` and each
     page of a read; 0 allows one try of any length. With `routes`, a request goes to its bucket's leader if that can be
     reached. A connection is closed after `idle_timeout` seconds without use. `options` are redis-py's, for all URLs.
+
+    Personal fields need `secrets`, of 32 random bytes each. The first wraps the keys of new subjects. With an empty
+    list, such fields stay sealed, and the rest of their events can be read.
     """
 
     def __init__(
@@ -76,9 +79,11 @@ class Client:
         routes: bool = True,
         hooks: Hooks | None = None,
         idle_timeout: float | None = 30,
+        secrets: Sequence[bytes] | None = None,
         **options: Any,
     ) -> None:
-        self._session = Session(Nodes(urls or ["redis://localhost:9090"], options, routes=routes), timeout, hooks)
+        nodes = Nodes(urls or ["redis://localhost:9090"], options, routes=routes)
+        self._session = Session(nodes, timeout, hooks, secrets)
         self._connections = Connections(idle_timeout)
         self._links = Links(self._session, is_async=False)
 
@@ -181,7 +186,8 @@ class Client:
         `connect` opens a new DB-API connection without autocommit. The handlers get a cursor: `setup(sql)` drops and
         creates the tables, `apply(sql, event)` changes them, and `erase(sql, erasure)` deletes what erased events have
         left. They may run again, and must not commit. `types`, `tags` and `match` filter as for `project`. After
-        `stall` (30) seconds without progress, the model counts as stalled."""
+        `stall` (30) seconds without progress, the model counts as stalled. A client with a secret also needs
+        `forget(sql, subject)`, which clears a forgotten subject's values."""
         return ReadModel(self.run, Definition(self._links, name, connect, **options))
 
     def work(
@@ -234,6 +240,10 @@ class Client:
     def erase_tag(self, tag: str) -> list[str]:
         """Erases all events with this tag, and returns their streams."""
         return self.run(erasing.erase_tag(self._session, tag))
+
+    def forget(self, subject: str) -> Erased:
+        """Erases the subject's key for good, so that all its personal values read as None. It needs no secret."""
+        return self.run(erasing.forget(self._session, subject))
 
     def wait_until_gone(self, *streams: Erased | str, timeout: float | None = None, stop: Stop | None = None) -> bool:
         """Waits until what was erased in these streams is on no disk and in no archive. That may take days."""

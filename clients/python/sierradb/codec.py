@@ -2,21 +2,33 @@
 
 An event's metadata has its `schema_version`, which is 1 if absent. Decoding runs the upcasters, functions that each
 turn one version's JSON into the next, and then builds the class. Encoding decodes its own result, and refuses an event
-that would lose data. Snapshots, the cached states of folds, are never decoded as events."""
+that would lose data. Snapshots, the cached states of folds, are never decoded as events.
 
+Personal fields stay opaque in the encoded event, and the client seals them. A `dump` may keep each Personal, or read it
+once for its open form. A downcast gets Personal objects, and may move or drop them. Upcasters get open forms, and `load`
+gets Personal objects. No error about an event with such fields has another error's text, which may quote a value."""
+
+import contextlib
 import functools
 import json
+import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Generic, TypeVar
 
-from .errors import DecodingError
+from .discretion import summary_of
+from .errors import DecodingError, MisuseError
+from .forms import MARK, captured, check_count, forms_in, parsed, to_bytes
 from .keys import has_snapshots
 from .losses import find_loss
-from .model import Event, NewEvent, to_bytes
+from .marks import check_marks, personal_fields
+from .model import Event, NewEvent
+from .opening import PLAIN_WARNING
+from .personal import Tally
 from .plain import from_plain, to_plain
 from .reading import logger
+from .unsealing import UnreadableError, unsealed, with_open_forms, with_personals, without_secrets
 
 E = TypeVar("E")
 S = TypeVar("S")
@@ -24,6 +36,10 @@ Upcaster = Callable[[Any], Any]
 # The library itself appends events of these types. The server's own types begin with $.
 SYSTEM_TYPES = {"ScheduleCancelled", "CommandHandled"}
 WARNINGS_MAX = 1000
+DUMP_ADVICE = (
+    "A dump must keep each Personal in its result, or write its open form. For pydantic, use `model_dump`. For msgspec, "
+    "use `dump` and `load` of sierradb.msgspec."
+)
 
 
 @dataclass(slots=True)
@@ -35,6 +51,7 @@ class Schema:
     upcasters: list[Upcaster] = field(default_factory=list)
     written_version: int | None = None  # None: the application hasn't chosen, so it is the newest
     downcast: Upcaster | None = None
+    may_unwrap: bool = False  # the downcast may read personal values
 
     @property
     def newest(self) -> int:
@@ -82,10 +99,19 @@ class Codec(Generic[E]):
         if self._schemas.setdefault(name, schema) is not schema:
             raise ValueError(f"{name} is already the type of {self._schemas[name].kind.__name__}")
 
-    def writes(self, kind: type[E], version: int, downcast: Upcaster | None = None, *, name: str | None = None) -> None:
+    def writes(
+        self,
+        kind: type[E],
+        version: int,
+        downcast: Upcaster | None = None,
+        *,
+        name: str | None = None,
+        plain: bool = False,
+    ) -> None:
         """Chooses the schema version and the type of new events, which all running instances must be able to read.
 
-        `downcast` turns the JSON of the newest version into that of an older one. `name` also becomes an alias.
+        `downcast` turns the JSON of the newest version into that of an older one. `name` also becomes an alias. Only
+        with `plain` may the downcast read personal values. What it makes of them is stored unencrypted, for good.
         """
         schema = self._schema_of(kind)
         if version not in range(1, schema.newest + 1) or (downcast is None) != (version == schema.newest):
@@ -94,6 +120,7 @@ class Codec(Generic[E]):
                 "Register its upcasters first"
             )
         schema.written_version, schema.downcast, schema.written_name = version, downcast, name or kind.__name__
+        schema.may_unwrap = plain
         self.alias(kind, schema.written_name)
 
     def ignore(self, *types: str) -> None:
@@ -110,7 +137,7 @@ class Codec(Generic[E]):
         due: timedelta | datetime | None = None,
     ) -> NewEvent:
         """Returns the event in the schema version that `writes` has chosen, or else in the newest."""
-        schema, plain = self._schema_of(type(value)), self._dump(value)
+        schema, plain = self._schema_of(type(value)), self._dumped(value)
         version = schema.written_version or schema.newest
         if schema.written_version is None and version > 1:
             self._warn_once(
@@ -118,7 +145,7 @@ class Codec(Generic[E]):
                 "can't read: choose the version with Codec.writes"
             )
         if schema.downcast:
-            plain = schema.downcast(plain)
+            plain = self._downcast(schema, schema.downcast, plain)
         if self._reads_back:
             self._read_back(value, plain, schema, version)
         metadata = self._with_version(dict(metadata or {}), schema.written_name, version)
@@ -134,14 +161,18 @@ class Codec(Generic[E]):
             self._warn_once(f"the unknown type {event.type} is skipped: name it in Codec.alias or Codec.ignore")
         if schema is None or (classes and not issubclass(schema.kind, classes)):
             return None
-        version = event.meta.get("schema_version", 1)
+        meta = event.meta
+        version = meta.get("schema_version", 1)
         if version not in range(1, schema.newest + 1):
             raise failure_of(event, f"it has the schema version {version!r}: upgrade this reader")
         renamings: list[str] = []
-        try:
-            value = self._upcast_and_load(schema, event.data, version, renamings)
-        except Exception as error:
-            raise failure_of(event, " ".join([repr(error), *getattr(error, "__notes__", [])[:1]])) from error
+        if MARK in meta or personal_fields(schema.kind):
+            value = self._decode_personal(event, schema, version, renamings, is_sealed=MARK in meta)
+        else:
+            try:
+                value = self._upcast_and_load(schema, event.data, version, renamings)
+            except Exception as error:
+                raise failure_of(event, " ".join([repr(error), *getattr(error, "__notes__", [])[:1]])) from error
         if renamings and self._is_strict:
             raise failure_of(event, f"{renamings[0]}: add an upcaster")
         if renamings:
@@ -160,23 +191,80 @@ class Codec(Generic[E]):
 
         return evolve_stored
 
-    def _upcast_and_load(self, schema: Schema, plain: Any, version: int, renamings: list[str] | None = None) -> E:
-        for upcast in schema.upcasters[int(version) - 1 :]:
-            plain = upcast(plain)
+    def _dumped(self, value: E) -> Any:
+        """Calls `dump`, and refuses a result in which a personal value might be plain."""
+        check_marks(value)
+        try:
+            with Tally() as tally:
+                plain = self._dump(value)
+        except (TypeError, ValueError, NotImplementedError) as error:
+            if personal_fields(type(value)):
+                error.add_note(DUMP_ADVICE)
+            raise
+        return captured(plain, tally) if tally.readings else plain
+
+    def _downcast(self, schema: Schema, downcast: Upcaster, plain: Any) -> Any:
+        """Calls the downcast. A single reading could already copy a value, so only `plain=True` allows any."""
+        with Tally() as tally:
+            plain = downcast(plain)
+        name = schema.kind.__name__
+        if tally.readings and not schema.may_unwrap:
+            raise MisuseError(
+                f"the downcast of {name} reads a personal value, which `forget` then wouldn't reach: keep or drop the "
+                "Personal as it is, or allow that with Codec.writes(…, plain=True)"
+            )
+        if tally.readings:
+            self._warn_once(f"the downcast of {name} stores personal values plain, so `forget` won't reach them")
+        return plain
+
+    def _decode_personal(
+        self, event: Event, schema: Schema, version: int, renamings: list[str], *, is_sealed: bool
+    ) -> E:
+        """Decodes an event that has or needs personal fields. Its error is raised where it gets no `__context__`."""
+        data = event.data if is_sealed else None
+        try:
+            value = self._upcast_and_load(schema, data if is_sealed else event.data, version, renamings, is_sealed)
+            if not is_sealed:
+                check_marks(value)
+        except Exception as error:
+            reason = discreet(error)
+        else:
+            if not is_sealed and has_plain_form(event.payload):
+                self._warn_once(PLAIN_WARNING)
+            return value
+        raise failure_of(event, reason)
+
+    def _upcast_and_load(
+        self, schema: Schema, plain: Any, version: int, renamings: list[str] | None = None, is_personal: bool = False
+    ) -> E:
+        if upcasters := schema.upcasters[int(version) - 1 :]:
+            plain = with_open_forms(plain) if is_personal else plain
+            for upcast in upcasters:
+                plain = upcast(plain)
+            plain = with_personals(plain)
         load = functools.partial(from_plain, renamings=renamings) if self._load is from_plain else self._load
         return load(schema.kind, {} if plain is None else plain)
 
     def _read_back(self, value: E, plain: Any, schema: Schema, version: int) -> None:
         """Raises TypeError unless the JSON decodes to `value` again. `find_loss` returns the path of a difference."""
-        name = type(value).__name__
+        name, tally, reason = type(value).__name__, Tally(), None
         try:
-            back = self._upcast_and_load(schema, json.loads(to_bytes(plain) or "{}"), version)
+            with tally:
+                text = to_bytes(plain) or b"{}"
+            if tally.readings:
+                check_count(forms_in(text), tally.readings)
+            parse = parsed if tally.readings else json.loads
+            back = self._upcast_and_load(schema, parse(text), version, None, bool(tally.readings))
         except Exception as error:
-            where = getattr(error, "__notes__", [f"in {name}"])[0]
-            raise TypeError(f"the value {where} couldn't be read again: {error!r}") from error
+            if not (tally.readings or personal_fields(schema.kind)):
+                where = getattr(error, "__notes__", [f"in {name}"])[0]
+                raise TypeError(f"the value {where} couldn't be read again: {error!r}") from error
+            reason = discreet(error)
+        if reason:
+            raise MisuseError(f"{name} couldn't be read again: {reason}")
         lost = find_loss(value, back, name, to_plain)
         if lost and self._dump is not to_plain and not (self._is_strict or schema.downcast):
-            lost = find_loss(value, back, name, to_plain, json.loads(to_bytes(plain) or "{}"))
+            lost = find_loss(value, back, name, to_plain, parse(text))
             if not lost:
                 self._warn_once(f"{name} is stored, but its dump or load changes a value")
         if lost:
@@ -223,6 +311,20 @@ class Codec(Generic[E]):
 def is_snapshot(event: Event) -> bool:
     """Tells whether the event is a fold's snapshot. An application may have its own type `Snapshot` elsewhere."""
     return event.type == "Snapshot" and has_snapshots(event.stream)
+
+
+def has_plain_form(payload: bytes) -> bool:
+    """Tells whether a stored payload has an open form with a value."""
+    found: list[bool] = []
+    with contextlib.suppress(UnreadableError):
+        unsealed(payload, without_secrets, lambda: found.append(True))
+    return bool(found)
+
+
+def discreet(error: Exception) -> str:
+    """Describes an error by its class and the field that `from_plain` has noted. Only the library's own keep a text."""
+    fields = [note for note in getattr(error, "__notes__", []) if re.fullmatch(r"in \w+\.\w+", note)]
+    return " ".join([summary_of(error, is_discreet=True), *fields[:1]])
 
 
 def failure_of(event: Event, reason: str) -> DecodingError:

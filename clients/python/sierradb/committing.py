@@ -12,7 +12,7 @@ such as those with the same hash tag, the part of a name in braces."""
 import os
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 from uuid import UUID
 
@@ -23,6 +23,7 @@ from .hooks import with_metadata
 from .keys import beside, key_of
 from .model import NewEvent, Query, Versions, Word
 from .reading import Cursor
+from .sealing import Sealer
 from .session import FINAL, Session
 
 CONFLICT = re.compile(r"guard (\d+) (\w+) ?(\d*)")
@@ -61,6 +62,30 @@ class Commit:
     is_callers_key: bool = False
     retries: bool = True
     is_in_doubt: bool = False  # a copy of it is unanswered, and may still arrive
+    _sealer: Sealer | None = None
+    _contents: list[tuple[bytes, bytes | None]] | None = None  # each event's payload and metadata, as they are sent
+
+    def prepare(self, session: Session, deadline: float | None) -> Operation[Sealer]:
+        """Encodes and checks the events, and fetches the keys for their personal values, unless that has been done."""
+        if not self._sealer:
+            sealer = Sealer(self.events)
+            if sealer.subjects:
+                yield from sealer.fetch_keys(session, deadline)
+            self._sealer = sealer
+        return self._sealer
+
+    def add_marker(self, marker: str) -> None:
+        """Adds the event that records a command's id in a stream of its own, which must be empty."""
+        self.events = [*self.events, NewEvent(marker, "CommandHandled")]
+        self.expected = {**self.expected, marker: None}
+        if self._sealer:
+            self._sealer.add(self.events[-1])
+
+    def _sealed(self, session: Session, deadline: float | None) -> Operation[list[tuple[bytes, bytes | None]]]:
+        """Returns the events' contents. They are sealed once, so a resend has the same bytes even after `forget`."""
+        if self._contents is None:
+            self._contents = (yield from self.prepare(session, deadline)).contents(self.key)
+        return self._contents
 
     def send(self, session: Session, deadline: float | None) -> Operation[tuple[Versions, bool]]:
         """Returns the versions, and whether the command is a repeat. Raises UnsupportedError if ECOMMIT is lacking."""
@@ -70,9 +95,9 @@ class Commit:
             words += "COMMAND", *self.command
         for _, clause in guards:
             words += clause
-        for event in self.events:
+        for event, content in zip(self.events, (yield from self._sealed(session, deadline)), strict=True):
             # The options begin with the word "payload", but ECOMMIT takes the payload without a name.
-            words += "EVENT", event.stream, event.type, *event.options()[1:]
+            words += "EVENT", event.stream, event.type, *event.options_with(*content)[1:]
         try:
             [reply] = yield from session.request(
                 [words],
@@ -107,10 +132,11 @@ class Commit:
         # A ticket is the entry's id, an @, and more. The older path acknowledges by the bare id.
         more = [("XACK", *self.ack[:2], self.ack[2].partition(b"@")[0])] if self.ack else []
         conditions = [(query, after) for query, after, _ in self.conditions]
+        contents = zip(self.events, (yield from self._sealed(session, deadline)), strict=True)
         return (
             yield from older.append(
                 session,
-                self.events,
+                [replace(event, payload=payload, metadata=metadata) for event, (payload, metadata) in contents],
                 self.expected,
                 conditions,
                 key=self.key,
@@ -228,7 +254,7 @@ def cancel(session: Session, stream: str) -> Operation[bool]:
     A schedule waits only while it is its stream's last event, so any append ends it. The expected version decides
     between this append and the scheduled event."""
     while True:
-        last = yield from Cursor(stream, backwards=True, limit=1).rest(session)
+        last = yield from Cursor(stream, backwards=True, limit=1, opens=False).rest(session)
         if not last or last[0].type != "$scheduled":
             return False
         try:

@@ -18,6 +18,7 @@ from datetime import timedelta
 from typing import Any
 
 from . import groups
+from .discretion import summary_of
 from .effects import Operation
 from .errors import Park, RetryLater, UnavailableError, UnsupportedError
 from .filter_watch import FilterWatch
@@ -114,7 +115,8 @@ class Consumer:
                 self._session.warn_once(f"{self._group.name} postpones events by 7 days, the longest delay there is")
             delay_ms = milliseconds(min(max(failure.delay, timedelta()), DELAY_MAX))
             return self._release("SILENT", [delivery.ticket], "DELAY", delay_ms, deadline=deadline)
-        reason = () if delivery.is_older else ("REASON", reason_of(failure)[:REASON_MAX].encode(errors="replace"))
+        text = reason_of(failure, is_discreet=self._session.is_discreet)
+        reason = () if delivery.is_older else ("REASON", text[:REASON_MAX].encode(errors="replace"))
         mode = "FATAL" if isinstance(failure, Park) else "FAIL"
         return self._release(mode, [delivery.ticket], *reason, deadline=deadline)
 
@@ -140,9 +142,9 @@ class Consumer:
         return self._session.ask(*words, is_pooled=False, retries=self._goes_on, **options)
 
 
-def reason_of(failure: BaseException) -> str:
+def reason_of(failure: BaseException, *, is_discreet: bool) -> str:
     """Returns the reason to record for a failure, even if the exception's `__str__` raises."""
     try:
-        return str(failure) if isinstance(failure, Park) else f"{type(failure).__name__}: {failure}"
+        return str(failure) if isinstance(failure, Park) else summary_of(failure, is_discreet=is_discreet)
     except Exception:
         return type(failure).__name__

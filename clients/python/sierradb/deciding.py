@@ -22,10 +22,18 @@ from .committing import Commit
 from .contention import Contention
 from .decision import Decision, as_list
 from .effects import Call, Operation
-from .errors import ConflictError, Error, RefusedError, UnavailableError, UnknownOutcomeError, UnsupportedError
+from .errors import (
+    ConflictError,
+    Error,
+    ForgottenError,
+    RefusedError,
+    UnavailableError,
+    UnknownOutcomeError,
+    UnsupportedError,
+)
 from .hooks import with_metadata
 from .keys import beside, is_too_long
-from .model import NewEvent, Outcome
+from .model import Outcome
 from .recalling import repeat_at
 from .session import PAUSE_S_MAX, Session, pause
 
@@ -110,8 +118,12 @@ class Submission:
             if isinstance(error, UnavailableError) and time.monotonic() >= (decision.deadline or 0):
                 raise
             events, refusal = [], error
-        self.was_unconfirmed = not events
         commit = decision.commit_of(with_metadata(events, self._session.hooks.metadata()))
+        try:
+            yield from commit.prepare(self._session, decision.deadline)
+        except ForgottenError as error:  # It counts as the function's refusal, since the command may be a repeat.
+            events, refusal, commit = [], error, decision.commit_of([])
+        self.was_unconfirmed = not events
         marker = self._marker = marker_of(self._id, self._scope or decision.first) if self._id else None
         try:
             if self._scope and self._id and marker:
@@ -162,8 +174,7 @@ class Submission:
         Without an id, the tries after a lost reply keep the lost commit's request key, which stops a delayed copy."""
         count, doubtful_key = len(commit.events), self._doubtful.key if self._doubtful else None
         if marker:
-            commit.events = [*commit.events, NewEvent(marker, "CommandHandled")]
-            commit.expected = {**commit.expected, marker: None}
+            commit.add_marker(marker)
         commit.key = doubtful_key or commit.key
         try:
             versions = yield from commit.send_by_any_path(

@@ -16,6 +16,7 @@ from .contention import Contention
 from .effects import Operation
 from .errors import ConflictError, UnsupportedError
 from .model import Event, NewEvent, Query
+from .opening import open_events
 from .reading import Cursor
 from .session import Session
 
@@ -163,9 +164,9 @@ class Decision:
             return Read(events, cursor.last, cursor.state, cursor.state.get(b"token"))
         # Events that were trimmed since the earlier read are dropped.
         first = cursor.state.get(b"first", 0)
-        return Read(
-            [one for one in earlier.events if one.version >= first] + events, cursor.last, cursor.state, earlier.token
-        )
+        kept = [one for one in earlier.events if one.version >= first]
+        yield from open_events(self.session, kept, deadline=self.deadline)  # a subject may have been forgotten since
+        return Read(kept + events, cursor.last, cursor.state, earlier.token)
 
 
 def as_list(decided: object) -> list[NewEvent]:

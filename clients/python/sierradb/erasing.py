@@ -14,13 +14,14 @@ import time
 from collections import defaultdict
 from collections.abc import Iterable
 
-from . import older
+from . import older, subjects
 from .effects import Operation, Sleep
 from .errors import Error, RefusedError, UnsupportedError
 from .folding import snapshots_of
 from .loops import Stop
 from .model import Erased
 from .nodes import as_map
+from .personal import checked_subject
 from .reading import BLOCK_MS, PAGE_EVENTS, Cursor, logger
 from .session import Session
 
@@ -52,6 +53,13 @@ def erase(session: Session, stream: str, versions: Iterable[int] | None) -> Oper
         explain(error, f"The events of {stream} are erased, but its snapshots may still have their content")
         raise
     return Erased(stream, count, None if None in receipts else max(filter(None, receipts), default=0))
+
+
+def forget(session: Session, subject: str) -> Operation[Erased]:
+    """Erases a subject's key. Version 0 is created first if there is none, so that no writer can make a key later."""
+    subject = checked_subject(subject)
+    yield from subjects.create(session, {subject: subjects.NO_KEY}, None)
+    return (yield from erase_page(session, subjects.stream_of(subject), None))
 
 
 def explain(error: Error, sentence: str) -> None:
@@ -147,7 +155,7 @@ def erase_tagged(session: Session, tag: str, progress: dict[str, bool]) -> Opera
     """Erases what the tag still finds, and then the snapshots that an earlier call may have left.
 
     `progress` tells for each stream whether its erasure is finished."""
-    cursor = Cursor(f"$tag-{tag}")
+    cursor = Cursor(f"$tag-{tag}", opens=False)
     while cursor.has_more:
         found = defaultdict(list)
         for event in (yield from cursor.page(session)):

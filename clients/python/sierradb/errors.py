@@ -29,6 +29,10 @@ class UnavailableError(Error):
     """No node could serve the request before the deadline. This call has stored nothing, so try again later."""
 
 
+class KeysUnavailableError(UnavailableError):
+    """The outage has hit the keys of personal fields, so a worker doesn't count it as its handler's failure."""
+
+
 class UnknownOutcomeError(Error):
     """The deadline has passed, and the append may be stored. Repeat it with the same key or command id."""
 
@@ -63,7 +67,7 @@ class UnsupportedError(RefusedError):
 
 
 class DecodingError(Error, ValueError, TypeError):
-    """A codec can't read a stored event."""
+    """A stored event can't be read: not by this codec, or not without a key that is lacking."""
 
     def __init__(self, stream: str, version: int, event_type: str, reason: str) -> None:
         super().__init__(stream, version, event_type, reason)
@@ -71,6 +75,23 @@ class DecodingError(Error, ValueError, TypeError):
 
     def __str__(self) -> str:
         return f"can't decode {self.type} at version {self.version} of {self.stream}: {self.reason}"
+
+
+class ForgottenError(Error):
+    """An event has a personal value of a subject that is forgotten, which is final. This call has stored nothing.
+
+    After an `append` with a `key`, an earlier try may be stored."""
+
+    def __init__(self, subject: str) -> None:
+        super().__init__(subject)
+        self.subject = subject
+
+    def __str__(self) -> str:
+        return f"the subject {self.subject} is forgotten: store None as its value, or give the person a new subject"
+
+
+class MisuseError(ValueError, TypeError):
+    """A read model or a personal field is used in a way that no retry can correct. The text quotes no value."""
 
 
 class RetryLater(Exception):

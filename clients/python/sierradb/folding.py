@@ -29,7 +29,8 @@ from .decision import Decision, Read
 from .effects import Operation, T
 from .errors import ConflictError, DecodingError, Error, UnavailableError, UnknownOutcomeError, UnsupportedError
 from .keys import bare_name, is_too_long, key_of
-from .model import Event, NewEvent, Query
+from .model import Event, NewEvent, Query, with_sealed_version
+from .personal import Tally
 from .plain import from_plain, to_plain
 from .reading import Cursor, logger
 from .states import is_faithful
@@ -130,7 +131,9 @@ def fold(
         if read.state.get(b"start") == b"trimmed":
             raise LookupError(f"{source} is trimmed, so its state can't be folded from its events")
         folded = functools.reduce(evolve, read.events, copy.deepcopy(initial))
-    if home and cache and read.events and len(read.events) >= cache.options.every:
+    if home and with_sealed_version(read.events):
+        decision.session.warn_once("a fold of events with personal fields stores no snapshots, which would keep them")
+    elif home and cache and read.events and len(read.events) >= cache.options.every:
         yield from store(decision, home, cache, folded, read)
     return folded
 
@@ -212,9 +215,11 @@ def store(decision: Decision, home: str, cache: Cache, state: object, read: Read
 def checked_payload(decision: Decision, cache: Cache, state: object) -> str | None:
     """Returns the state's JSON. If no fold could go on from that, it warns once for each schema, and returns None."""
     try:
-        if payload := cache.payload_of(state):
+        with Tally() as tally:
+            payload = cache.payload_of(state)
+        if payload and not tally.readings:
             return payload
-        why = "would come back from JSON as another one"
+        why = "has a personal value" if tally.readings else "would come back from JSON as another one"
     except Exception as error:
         why = f"can't be dumped and loaded ({cause_of(error)})"
     decision.session.warn_once(

@@ -9,6 +9,8 @@ from datetime import date, time, timedelta
 from decimal import Decimal
 from typing import Any
 
+from .personal import Personal, peek
+
 # JSON has no such types, so a `dump` must choose their form.
 FORMATTED = date | time | timedelta | Decimal
 
@@ -22,6 +24,11 @@ def find_loss(given: Any, back: Any, path: str, to_plain: Callable[[Any], Any], 
     """
     if is_equal(given, back):
         return None
+    if isinstance(given, Personal):  # The path ends here, since the names within a personal value may be personal too.
+        if not isinstance(back, Personal) or back.subject != given.subject:
+            return path
+        dumped = peek(dumped) if isinstance(dumped, Personal) else None
+        return find_loss(peek(given), peek(back), path, to_plain, dumped) and path
     ours, theirs = dict(parts_of(given, to_plain)), dict(parts_of(back, to_plain))
     if not ours:
         is_converted = dumped is not None and (type(back) is type(given) or isinstance(given, FORMATTED))

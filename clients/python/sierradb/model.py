@@ -16,7 +16,12 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple, Self
 from uuid import NAMESPACE_URL, uuid5
 
-from .keys import decode, encode, full_name
+from .errors import DecodingError
+from .forms import MARK, MARK_BYTES, SEALED_VERSION, draft_of
+from .forms import to_bytes as to_bytes
+from .keys import decode, full_name
+from .personal import Personal
+from .unsealing import Opener, UnreadableError, unsealed, without_secrets
 
 Word = bytes | str | int
 # The columns of an event's row in a reply, which Event reads by index. A read of a single stream has only the first
@@ -33,15 +38,6 @@ FIELDS = (
     "stream_id",
     "partition_key",
 )
-
-
-def to_bytes(content: object) -> bytes:
-    """Encodes bytes and strings as they are, None as empty, and anything else as JSON."""
-    if isinstance(content, bytes):
-        return content
-    if isinstance(content, str):
-        return encode(content)
-    return b"" if content is None else json.dumps(content, separators=(",", ":"), allow_nan=False).encode()
 
 
 def join_tags(tags: Iterable[str]) -> str:
@@ -73,9 +69,13 @@ class NewEvent:
 
     def options(self) -> list[Word]:
         """Returns the event's options as XADD and EAPPEND take them."""
-        words: list[Word] = ["payload", to_bytes(self.payload)]
-        if self.metadata is not None:
-            words += "metadata", to_bytes(self.metadata)
+        return self.options_with(to_bytes(self.payload), None if self.metadata is None else to_bytes(self.metadata))
+
+    def options_with(self, payload: bytes, metadata: bytes | None) -> list[Word]:
+        """Returns the options, with content that is already encoded."""
+        words: list[Word] = ["payload", payload]
+        if metadata is not None:
+            words += "metadata", metadata
         if self.tags:
             words += "tags", join_tags(self.tags)
         if self.due is not None:
@@ -86,20 +86,27 @@ class NewEvent:
 class Event:
     """A stored event. Its fields are decoded when they are asked for."""
 
-    __slots__ = "_row", "_stream"
+    __slots__ = "_opener", "_row", "_stream"
+    _opener: Opener  # is set only for an event with personal fields, once its keys are fetched
 
     def __init__(self, row: Sequence[Any], stream: str | None = None) -> None:
         self._row, self._stream = row, stream
 
     @classmethod
     def of(cls, event: NewEvent, version: int = 0, position: int = 0) -> "Event":
-        """Makes an event for tests, as if it had been stored in 1970."""
-        texts = ("$scheduled" if event.due is not None else event.type, event.payload, event.metadata)
+        """Makes an event for tests, as if it had been stored in 1970. Its boxes are only numbers, and need no key."""
+        draft = draft_of(event.payload, event.metadata)
+        values = [text for _, text in draft.values()]
+        payload = draft.sealed([str(number) for number in range(len(values))])
+        texts = ("$scheduled" if event.due is not None else event.type, payload, draft.metadata)
         event_id = str(uuid5(NAMESPACE_URL, f"{event.stream}/{version}"))
         due = None if event.due is None else milliseconds(event.due)
-        return Event(
+        made = Event(
             [version, position, *map(to_bytes, (*texts, join_tags(event.tags), event_id)), 0, due], event.stream
         )
+        if values:
+            made._opener = lambda subject, box: Personal(subject, json.loads(values[int(box)]))
+        return made
 
     @property
     def stream(self) -> str:
@@ -129,8 +136,21 @@ class Event:
 
     @property
     def data(self) -> Any:
-        """The payload, parsed as JSON. None if it is empty."""
+        """The payload, parsed as JSON. None if it is empty.
+
+        Each personal field is a Personal. Raises DecodingError if one can't be opened, as without its key."""
+        if self._row[4] and self._row[4].find(MARK_BYTES) >= 0 and MARK in (meta := self.meta):
+            return self._unsealed(meta[MARK])
         return json.loads(self._row[3] or "null")
+
+    def _unsealed(self, sealed_version: object) -> Any:
+        reason = f"it has the {MARK} {sealed_version!r:.20}: upgrade this reader"
+        if type(sealed_version) is int and sealed_version == SEALED_VERSION:
+            try:
+                return unsealed(self._row[3], getattr(self, "_opener", without_secrets))
+            except UnreadableError as error:
+                reason = str(error)
+        raise DecodingError(self.stream, self.version, self.type, reason)
 
     @property
     def text(self) -> str:
@@ -212,7 +232,13 @@ class Event:
         return hash(self._compared())
 
     def __repr__(self) -> str:
-        return f"<{self.type} {self.stream} version {self.version}: {self.payload[:60]!r}>"
+        shown = "personal fields" if b"$personal" in self.payload else repr(self.payload[:60])
+        return f"<{self.type} {self.stream} version {self.version}: {shown}>"
+
+
+def with_sealed_version(events: Iterable[Event]) -> list[Event]:
+    """Returns the events that have personal fields. A search of the bytes rules out most others."""
+    return [one for one in events if (meta := one._row[4]) and meta.find(MARK_BYTES) >= 0 and MARK in one.meta]
 
 
 @dataclass(frozen=True, slots=True)
@@ -318,6 +344,13 @@ class Erasure(NamedTuple):
         return [(self.stream, first, last) for first, last in zip(firsts, lasts, strict=True)]
 
 
+class Forgetting(NamedTuple):
+    """A subject's key was erased at this position, so a read model must drop the subject's personal values."""
+
+    subject: str
+    position: int
+
+
 class BatchTuple(NamedTuple):
     """What unpacking a Batch gives."""
 
@@ -331,9 +364,13 @@ class Batch(BatchTuple):
 
     Do so only if the stored one is still `after`. Otherwise another instance has applied some of them. `after` is a
     string if `project` was given one. The integer `checkpoint` is a bare position, which doesn't notice every restore.
-    `full_checkpoint` adds the id of the store's history, which each restore changes."""
+    `full_checkpoint` adds the id of the store's history, which each restore changes.
+
+    If the client has `secrets`, `forgotten` has the subjects that were forgotten within the batch, whatever its filter.
+    Clear their values after the items, in the same transaction."""
 
     after: Any = 0
+    forgotten: Sequence[str] = ()
     full_checkpoint = "0"
 
 

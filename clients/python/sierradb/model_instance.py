@@ -21,16 +21,19 @@ from collections.abc import Callable
 from concurrent.futures import InvalidStateError
 from typing import Any, NamedTuple
 
+from .discretion import own_error, summary_of
 from .effects import Call, Operation, Sleep, Wait
-from .errors import RefusedError, RestoredError
+from .errors import MisuseError, RefusedError, RestoredError
 from .loops import Ending, Stop
-from .model import Erasure, Event, Word
+from .model import Erasure, Event, Forgetting, Word
 from .model_guard import Guard
-from .model_source import Page, Source
+from .model_source import Item, Page, Source
 from .model_table import Row, Table
+from .opening import open_events
 from .projecting import position_of
 from .reading import BLOCK_MS, PAGE_EVENTS, logger
-from .sql import MisuseError, call
+from .sql import call
+from .subjects import stream_of
 
 FIRST_BATCH_EVENTS = 100
 PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 5.0
@@ -41,11 +44,21 @@ TICK_S = 0.05
 
 
 class Handlers(NamedTuple):
-    """The application's functions. Each takes a cursor, and the last two an event or an erasure as well."""
+    """The application's functions. Each takes a cursor, and all but `setup` an event, an erasure or a subject."""
 
     setup: Callable[..., Any]
     apply: Callable[..., Any]
     erase: Callable[..., Any]
+    forget: Callable[..., Any] | None
+
+    def call_for(self, item: Item | None, sql: object) -> Call:
+        """Returns the call of the item's handler, or of `setup` if there is no item."""
+        if item is None:
+            return Call(self.setup, None, (sql,), is_isolated=True)
+        if isinstance(item, Forgetting):
+            assert self.forget
+            return Call(self.forget, None, (sql, item.subject), is_isolated=True)
+        return Call(self.erase if isinstance(item, Erasure) else self.apply, None, (sql, item), is_isolated=True)
 
 
 class BatchError(Exception):
@@ -55,11 +68,12 @@ class BatchError(Exception):
 def check_result(result: object) -> None:
     """Refuses a handler's result that stands for work which hasn't been done."""
     if inspect.isgenerator(result) or inspect.isasyncgen(result):
-        raise TypeError("the handler is a generator, so its body hasn't run: remove its `yield`")
+        raise own_error(TypeError("the handler is a generator, so its body hasn't run: remove its `yield`"))
     if inspect.isawaitable(result):
         if inspect.iscoroutine(result):
             result.close()
-        raise TypeError("the handler's result must be awaited: await it in the handler, which needs AsyncClient")
+        advice = "the handler's result must be awaited: await it in the handler, which needs AsyncClient"
+        raise own_error(TypeError(advice))
 
 
 class Instance:
@@ -67,6 +81,7 @@ class Instance:
 
     def __init__(self, name: str, source: Source, table: Table, handlers: Handlers, stop: Stop | None) -> None:
         self._name, self._source, self.table, self._handlers = name, source, table, handlers
+        self._session, self._forgets = source.session, handlers.forget is not None
         self.loop = source.session.loops.begin(stop, follows=True)
         self.started, self.done = Ending(), Ending()
         self.done.set_running_or_notify_cancel()
@@ -87,7 +102,7 @@ class Instance:
                         raise
                     yield from self._recover(error)
         except Exception as error:
-            logger.exception("the read model %s has ended", self._name)
+            self._session.log_failure(error, "the read model %s has ended", self._name)
             self._error = error
 
     def await_cutoff(self) -> Operation[None]:
@@ -113,15 +128,28 @@ class Instance:
         yield from self.table.probe()
         if (yield from self._write_tear()):
             row = yield from self.table.read()
+        row = yield from self._with_forgets(row)
         self._note_start()
         while self.loop.goes_on():
-            yield from self._step(row)
+            yield from self._step((yield from self._with_forgets(row)))
             yield from self._write_tear()
             if self.loop.goes_on():
                 row = yield from self.table.read()
 
+    def _with_forgets(self, row: Row | None) -> Operation[Row | None]:
+        """Returns the row once its `forgets` agrees with this instance's handlers."""
+        if row and row.forgets and not self._forgets:
+            raise MisuseError(
+                f"{self._name} may have personal values: give its client `secrets` and the model the handler `forget`, "
+                "or call `reset`"
+            )
+        if row and self._forgets and not row.forgets:
+            yield from self.table.note_forgets()
+            return row._replace(forgets=1)
+        return row
+
     def _note_late(self, error: Exception) -> None:
-        logger.error("the read model %s is torn: correct its handler, and call `reset`", self._name, exc_info=error)
+        self._session.log_failure(error, "the read model %s is torn: correct its handler, and call `reset`", self._name)
         self._lateness = error
 
     def _write_tear(self) -> Operation[bool]:
@@ -139,7 +167,8 @@ class Instance:
         if isinstance(error, RestoredError):
             logger.error("the read model %s waits for `reset`: %s", self._name, error)
         elif self.loop.goes_on() and not isinstance(error, BatchError):
-            logger.warning("the read model %s waits: %s: %s", self._name, type(error).__name__, error)
+            why = summary_of(error, is_discreet=self._session.is_discreet)
+            logger.warning("the read model %s waits: %s", self._name, why)
         self._count = max(self._count // 2, 1)
         self._pause_s = min(2 * self._pause_s + PAUSE_S_MIN, PAUSE_S_MAX)
         yield from self._sleep(self._pause_s)
@@ -148,15 +177,18 @@ class Instance:
         if row is None:
             # The row fixes the filter for good, so the server must have accepted that.
             yield from self._source.confirm("0", retries=self.loop.goes_on)
-            yield from self.table.insert()
+            yield from self.table.insert(forgets=self._forgets)
         elif row.is_torn:
-            raise RuntimeError("a handler has committed, or used `sql` too late. Unless it still runs, call `reset`")
+            advice = "a handler has committed, or used `sql` too late. Unless it still runs, call `reset`"
+            raise own_error(RuntimeError(advice))
         elif row.is_new:
             self._is_caught_up = False
             yield from self._transact(row, Page([], [], "0", has_more=True))
         else:
             page = yield from self._fetch(row)
             if position_of(page.checkpoint) > row.position and self.loop.goes_on():
+                events = (item for item in page.items if isinstance(item, Event))
+                yield from open_events(self._session, events, retries=self.loop.goes_on)
                 yield from self._transact(row, page)
             self._pause_s = 0
 
@@ -172,6 +204,7 @@ class Instance:
                 after,
                 skips,
                 *options,
+                forgets=self._forgets,
                 deadline=None if blocks else self._source.session.deadline(),
                 is_pooled=not blocks,
                 retries=self.loop.goes_on,
@@ -191,11 +224,7 @@ class Instance:
             cursor = yield from call(link.connection.cursor)
             sql = guard.wrap(cursor)
             for item in [None] if row.is_new else page.items:
-                if item is None:
-                    result = yield Call(handlers.setup, None, (sql,), is_isolated=True)
-                else:
-                    handler = handlers.erase if isinstance(item, Erasure) else handlers.apply
-                    result = yield Call(handler, None, (sql, item), is_isolated=True)
+                result = yield handlers.call_for(item, sql)
                 has_committed = guard.end_handler()
                 if result is not None and result is not sql:
                     check_result(result)
@@ -213,21 +242,22 @@ class Instance:
             yield from self._fail(row, mark, page, item, error)
         self._is_in_batch = False
 
-    def _fail(self, row: Row, mark: str, page: Page, item: Event | Erasure | None, error: Exception) -> Operation[None]:
+    def _fail(self, row: Row, mark: str, page: Page, item: Item | None, error: Exception) -> Operation[None]:
         """Rolls a failed batch back, and narrows the next one. If that isn't possible, the failure is recorded.
 
         After a handler's error, the next batch has only the earlier items. An error after the handlers, as of a
         deferred constraint, names no item, so the batch is halved until it is one transaction of the store. Only an
         event's position is recorded, because an erasure must never be skipped, and only if no other can be at fault."""
         if item:
-            place = f"at the {'erasure' if isinstance(item, Erasure) else 'event'} {item.position}, of {item.stream}"
+            stream = stream_of(item.subject) if isinstance(item, Forgetting) else item.stream
+            place = f"at the {'event' if isinstance(item, Event) else 'erasure'} {item.position}, of {stream}"
             count = sum(one.position < item.position for one in page.rows)
             suspects = [item.position] * isinstance(item, Event)
         else:
             count, suspects = min(self._count, len(page.rows)) // 2, page.suspects
             events = f", with the events {suspects}" if suspects and not count else ""
             place = "in `setup`" if row.is_new else f"in its transaction{events}"
-        logger.error("the read model %s has failed %s", self._name, place, exc_info=error)
+        self._session.log_failure(error, "the read model %s has failed %s", self._name, place)
         yield from self.table.link.rollback()  # It raises if the connection is lost, which is no item's failure.
         if 0 < count < self._count:
             self._count, self._is_caught_up = count, False

@@ -1,5 +1,7 @@
 """Reads from the store what a read model must apply: its items, which are events and erasures in the global order.
 
+For a model that forgets, each page's items end with the subjects that were forgotten within that page.
+
 A model's source is an ordered key, such as `$all`, with a filter. Each request names a full checkpoint, which the
 server refuses with RESTORED if it may lack events before it. There is no older path, so a server without checkpoints
 refuses the model. The methods are generators, whose driver does the I/O."""
@@ -11,25 +13,27 @@ from typing import Any, NamedTuple
 from .effects import Operation
 from .filters import Filter
 from .keys import encode
-from .model import Erasure, Event, Word
+from .model import Erasure, Event, Forgetting, Word
 from .nodes import as_map
-from .projecting import items_of
+from .projecting import forgettings_of, items_of
 from .reading import ALL_FIELDS
 from .session import Session
+
+Item = Event | Erasure | Forgetting
 
 
 class Page(NamedTuple):
     """One reply. `rows` also has the events that are no items, such as erased ones and the records of trims."""
 
     rows: list[Event]
-    items: list[Event | Erasure]
+    items: list[Item]
     checkpoint: str
     has_more: bool
 
     @property
     def suspects(self) -> list[int]:
         """The positions of the events that may be skipped if the page's commit fails. An erasure's page has none."""
-        return [] if any(isinstance(item, Erasure) for item in self.items) else [item.position for item in self.items]
+        return [item.position for item in self.items] if all(isinstance(item, Event) for item in self.items) else []
 
 
 class Source:
@@ -41,16 +45,18 @@ class Source:
         text = b"\n\n".join(b"\n".join(sorted(set(map(encode, part)))) for part in parts)
         self.digest = hashlib.sha256(text).hexdigest()
 
-    def page(self, after: str, skips: Container[int], *options: Word, **how: Any) -> Operation[Page]:
+    def page(self, after: str, skips: Container[int], *options: Word, forgets: bool, **how: Any) -> Operation[Page]:
         """Reads the page after a checkpoint. `options` are those of ESCAN, and `how` those of the session's request."""
         reply = yield from self._scan(after, "+", *options, **how)
-        rows = list(map(Event, reply[b"events"]))
-        items = [
+        rows, checkpoint = list(map(Event, reply[b"events"])), reply[b"checkpoint"].decode()
+        items: list[Item] = [
             item
             for item in items_of(rows, self._key, self._filter)
             if isinstance(item, Erasure) or not (item.is_erased or (skips and item.position in skips))
         ]
-        return Page(rows, items, reply[b"checkpoint"].decode(), reply[b"has_more"])
+        if forgets:
+            items += yield from forgettings_of(self.session, self._key, rows, after, checkpoint, **how)
+        return Page(rows, items, checkpoint, reply[b"has_more"])
 
     def confirm(self, checkpoint: str, **how: Any) -> Operation[None]:
         """Has the server check the checkpoint, the filter and the user's permissions, by reading an empty range."""

@@ -2,7 +2,8 @@
 
 All libraries use the same table and values. The row's checkpoint is "new" until `setup` has run, and then the store's
 full checkpoint. Within a batch's transaction it is a mark: "torn-" and a random text. Only a handler's own commit can
-make a mark visible to others. The source is a digest of the model's key and filter.
+make a mark visible to others. The source is a digest of the model's key and filter. `forgets` is 1 once an
+instance with the handler `forget` has started, and then keeps out those without one.
 
 The table is the one in the connection's current schema, where `setup` creates the model's tables too. Each statement
 names that schema, since a bare name would also find the table of a later one in the search path.
@@ -16,12 +17,14 @@ import re
 import time
 from typing import Any, NamedTuple
 
+from .discretion import own_error
 from .effects import Operation
+from .errors import MisuseError
 from .projecting import position_of
-from .sql import Database, Link, MisuseError
+from .sql import Database, Link
 
 CREATE = """CREATE TABLE IF NOT EXISTS {} (name varchar(64) PRIMARY KEY, source varchar(64),
-    checkpoint varchar(128), moved_ms bigint, failure varchar(128), failed_at bigint, skipped text)"""
+    checkpoint varchar(128), moved_ms bigint, failure varchar(128), failed_at bigint, skipped text, forgets integer)"""
 CURRENT_SCHEMA = "SELECT pg_catalog.quote_ident(current_schema())"
 LATER_SCHEMAS = """SELECT quote_ident(nspname) FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
     WHERE relname = 'sierradb_models' AND nspname = ANY(current_schemas(false)) AND nspname <> current_schema()
@@ -54,6 +57,7 @@ class Row(NamedTuple):
     failure: str | None = None
     failed_at: int | None = None
     skipped: str = ""
+    forgets: int | None = None
 
     @property
     def is_new(self) -> bool:
@@ -143,12 +147,17 @@ class Table:
             yield from self.link.commit()
             raise MisuseError("a read model needs transactions: `connect` must return a connection without autocommit")
 
-    def insert(self) -> Operation[None]:
+    def insert(self, *, forgets: bool) -> Operation[None]:
         """Adds the row of a new model. It fails if another instance has just done that."""
         values = ", ".join(map(literal, (self._name, self._source, NEW)))
         yield from self._begin()
-        yield from self.link.execute(f"INSERT INTO {self._table} VALUES ({values}, 0, NULL, NULL, '')")
+        rest = f"0, NULL, NULL, '', {1 if forgets else 'NULL'}"
+        yield from self.link.execute(f"INSERT INTO {self._table} VALUES ({values}, {rest})")
         yield from self.link.commit()
+
+    def note_forgets(self) -> Operation[bool]:
+        """Records that the tables may have personal values, so that each instance needs the handler `forget`."""
+        return self._change("forgets = 1", "1 = 1")
 
     def claim(self, row: Row) -> Operation[str | None]:
         """Begins a batch's transaction, in which it locks the row, and returns the mark. None if the row has moved."""
@@ -192,7 +201,7 @@ class Table:
 
     def reset(self) -> Operation[bool]:
         """Makes the row that of a new model. Returns False if there is none."""
-        return self._change(f"checkpoint = {literal(NEW)}, {NO_FAILURE}, skipped = ''", "1 = 1")
+        return self._change(f"checkpoint = {literal(NEW)}, {NO_FAILURE}, skipped = '', forgets = NULL", "1 = 1")
 
     def _select(self) -> Operation[Row | None]:
         link = self.link
@@ -269,7 +278,8 @@ class Table:
 
     def _replace_mark(self, mark: str, columns: str) -> Operation[None]:
         if not (yield from self._update(columns, f"checkpoint = {literal(mark)}")):
-            raise RuntimeError("a handler has rolled the batch back: correct it. If it also commits, call `reset` then")
+            advice = "a handler has rolled the batch back: correct it. If it also commits, call `reset` then"
+            raise own_error(RuntimeError(advice))
 
     def _change(self, columns: str, condition: str) -> Operation[bool]:
         """Updates the row in a transaction of its own."""
@@ -280,5 +290,6 @@ class Table:
 
 
 def unchanged(row: Row, *checkpoints: str) -> str:
-    """Returns the condition that the row has one of these checkpoints, and that no skip was added or reset."""
-    return f"checkpoint IN ({', '.join(map(literal, checkpoints))}) AND skipped = {literal(row.skipped)}"
+    """Returns the condition that the row has one of these checkpoints, and the same skips and `forgets`."""
+    same = f"skipped = {literal(row.skipped)} AND forgets IS {'NOT NULL' if row.forgets else 'NULL'}"
+    return f"checkpoint IN ({', '.join(map(literal, checkpoints))}) AND {same}"

@@ -11,11 +11,10 @@ from concurrent.futures import Future
 from typing import Any, Literal, NamedTuple
 
 from .effects import Operation, Sleep, Wait
-from .errors import RefusedError, RestoredError, UnavailableError
-from .model import Erased, Erasure, Event, Outcome, Versions
-from .model_source import Source
+from .errors import MisuseError, RefusedError, RestoredError, UnavailableError
+from .model import Erased, Event, Outcome, Versions
+from .model_source import Item, Source
 from .model_table import Row, Table
-from .sql import MisuseError
 
 Write = int | str | Versions | Outcome | Erased | None
 # A position from here on is a time in nanoseconds. Only events of the first releases have lower ones.
@@ -69,7 +68,7 @@ def position_in(write: Write) -> int | None:
     return write if write and write >= TIMED_POSITION_MIN else None
 
 
-def age_of(item: Event | Erasure) -> float:
+def age_of(item: Item) -> float:
     """Returns the seconds since an item was stored. Its timestamp may be any time that a client has chosen."""
     is_untimed = item.position < TIMED_POSITION_MIN
     stored_at = item.timestamp / 1000 if is_untimed and isinstance(item, Event) else item.position / 1e9
@@ -136,7 +135,9 @@ class Watcher:
             return []
         after, skips, session = row.checkpoint, set(row.skips), self._source.session
         while True:
-            page = yield from self._source.page(after, skips, "COUNT", 1, "WHOLE", deadline=session.deadline())
+            page = yield from self._source.page(
+                after, skips, "COUNT", 1, "WHOLE", forgets=bool(row.forgets), deadline=session.deadline()
+            )
             if page.items or not page.has_more:
                 return page.suspects
             after = page.checkpoint
@@ -190,14 +191,14 @@ class Watcher:
             return ModelStatus("stalled", lag, row.position, *details)
         return ModelStatus("behind" if item or row.is_new else "current", lag, row.position, *details)
 
-    def _first_item(self, row: Row, deadline: float | None) -> Operation[Event | Erasure | None]:
+    def _first_item(self, row: Row, deadline: float | None) -> Operation[Item | None]:
         """Returns the first item after the row's checkpoint. Without a `deadline`, each page has its own."""
         after, skips, count = "0" if row.is_new else row.checkpoint, set(row.skips), 1
         while True:
             until = deadline or self._source.session.deadline()
-            page = yield from self._source.page(after, skips, "COUNT", count, deadline=until)
+            page = yield from self._source.page(after, skips, "COUNT", count, forgets=bool(row.forgets), deadline=until)
             if page.items or not page.has_more:
-                return page.items[0] if page.items else None
+                return min(page.items, key=lambda item: item.position, default=None)
             if deadline and time.monotonic() >= deadline:
                 raise UnavailableError("no time was left to find the first event that waits")
             after, count = page.checkpoint, min(4 * count, SEARCH_EVENTS_MAX)

@@ -14,6 +14,7 @@ from opentelemetry import trace
 from opentelemetry.context import Context
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
+from .discretion import is_private, trace_of
 from .errors import RetryLater
 from .hooks import Hooks
 from .keys import bare_name
@@ -66,10 +67,18 @@ class TracingHooks(Hooks):
                 yield
             except Exception as error:
                 if not isinstance(error, RetryLater):
-                    span.record_exception(error)
+                    record(span, error)
                     span.set_attribute("error.type", type(error).__qualname__)
                     span.set_status(trace.StatusCode.ERROR)
                 raise
+
+
+def record(span: trace.Span, error: Exception) -> None:
+    """Adds an exception to a span. That of a client with a secret goes without its message, which may be personal."""
+    if is_private(error):
+        span.add_event("exception", {"exception.type": type(error).__qualname__, "exception.stacktrace": trace_of(error)})
+    else:
+        span.record_exception(error)
 
 
 def category_of(stream: str) -> str:

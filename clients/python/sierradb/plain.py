@@ -13,12 +13,24 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
+from .errors import MisuseError
+from .marks import check_marks
+from .personal import OPEN, VALUE, Personal, converted, is_open_form
+
+SCALARS = frozenset({str, int, float, bool, type(None)})
 hints_of: Callable[[Any], dict[str, Any]] = functools.cache(typing.get_type_hints)
 
 
 def to_plain(value: Any) -> Any:
-    """Returns the value in a form that `json.dumps` takes. A Decimal becomes a string, so no reader rounds it."""
+    """Returns the value in a form that `json.dumps` takes. A Decimal becomes a string, so no reader rounds it.
+
+    A Personal stays one, with its value in that form."""
+    if type(value) in SCALARS:
+        return value
+    if isinstance(value, Personal):
+        return converted(value, to_plain)
     if dataclasses.is_dataclass(value):
+        check_marks(value)
         return {field.name: to_plain(getattr(value, field.name)) for field in dataclasses.fields(value) if field.init}
     if isinstance(value, Enum):
         return to_plain(value.value)
@@ -45,7 +57,11 @@ def from_plain(kind: Any, plain: Any, renamings: list[str] | None = None) -> Any
         choices = [choice for choice in inner if choice is not types.NoneType]
         if len(choices) > 1 and not set(choices) <= {str, int, float, bool}:
             raise TypeError(f"JSON doesn't tell the alternatives of {kind} apart: pass your own dump and load")
-        return from_plain(choices[0], plain, renamings) if len(choices) == 1 else plain
+        return from_plain(choices[0], plain, renamings) if len(choices) == 1 else unmarked(plain)
+    if origin is Personal:
+        return personal_from_plain(inner[0], plain, renamings)
+    if type(plain) is Personal and kind not in (Any, object):
+        return unmarked(plain)
     if isinstance(origin, type) and dataclasses.is_dataclass(origin):
         return dataclass_from_plain(origin, plain, renamings)
     if origin in (dict, Mapping):
@@ -62,6 +78,31 @@ def from_plain(kind: Any, plain: Any, renamings: list[str] | None = None) -> Any
     if origin in (Decimal, UUID):
         return origin(str(plain))
     return origin(plain) if isinstance(origin, type) and issubclass(origin, Enum) else plain
+
+
+def unmarked(plain: Any) -> Any:
+    """Returns the value for a field that isn't annotated as Personal."""
+    if type(plain) is Personal:
+        raise MisuseError("the field has a personal value: annotate it as Personal")
+    return plain
+
+
+def personal_from(plain: Any) -> Personal[Any]:
+    """Returns the value for a field that is annotated as Personal."""
+    if isinstance(plain, Personal):
+        return plain
+    if not is_open_form(plain):
+        raise MisuseError("expected Personal(subject, value), not a plain value. An older event needs an upcaster")
+    return Personal(plain[OPEN], plain[VALUE])
+
+
+def personal_from_plain(kind: Any, plain: Any, renamings: list[str] | None) -> Personal[Any]:
+    """Builds a personal field. The unknown names within its value may be personal too, so no text has them."""
+    within: list[str] = []
+    personal = converted(personal_from(plain), lambda value: from_plain(kind, value, within))
+    if within and renamings is not None:
+        renamings.append(f"{within[0].partition(', and has')[0]}, and has an unknown name")
+    return personal
 
 
 def dataclass_from_plain(kind: type, plain: Any, renamings: list[str] | None) -> Any:

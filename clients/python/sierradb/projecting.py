@@ -15,18 +15,23 @@ stops it."""
 import json
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from typing import Any
 
 from . import older
 from .effects import Operation, Sleep
 from .errors import UnavailableError, UnsupportedError
 from .filters import Filter
 from .loops import Stop
-from .model import Batch, Erasure, Event, Word
+from .model import Batch, Erasure, Event, Forgetting, Word
 from .nodes import as_map
+from .opening import open_events
+from .personal import is_subject
 from .reading import ALL_FIELDS, BLOCK_MS, ORDERED_PREFIXES, PAGE_EVENTS, STREAM_FIELDS, is_ordered, logger
 from .session import Session
+from .subjects import PREFIX
 
 NOW = "now"
+KEYS = "$ce-sealkey"
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +90,38 @@ def erasures_in(record: Event) -> Iterator[Erasure]:
                 yield Erasure(done["stream"], done["erased"], record.position)
 
 
+def forgettings_in(rows: list[Event]) -> list[Forgetting]:
+    """Returns the subjects whose keys these rows erase, each once."""
+    found: dict[str, Forgetting] = {}
+    for erasure in (erasure for row in rows if row._row[8] == b"$deletions" for erasure in erasures_in(row)):
+        subject = erasure.stream.removeprefix(PREFIX)
+        if subject != erasure.stream and is_subject(subject) and 0 in erasure.versions:
+            found.setdefault(subject, Forgetting(subject, erasure.position))
+    return list(found.values())
+
+
+def lacks_keys(key: str) -> bool:
+    """Tells whether the deletion log of this ordered key leaves out the streams of subjects' keys."""
+    return key.startswith("$ce-") and key != KEYS
+
+
+def forgettings_of(
+    session: Session, key: str, rows: list[Event], after: str, checkpoint: str, **how: Any
+) -> Operation[list[Forgetting]]:
+    """Returns the subjects that were forgotten between two checkpoints. `rows` is the page, with its DELETIONS.
+
+    A category needs a second read. Its filter matches no event, so only records of the deletion log come."""
+    if not lacks_keys(key):
+        return forgettings_in(rows)
+    records, end, has_more = list[Event](), position_of(checkpoint), True
+    while has_more and position_of(after) < end:
+        words = "ESCAN", KEYS, "-", end, "AFTER", after, "DELETIONS", "COUNT", PAGE_EVENTS, "EVENT", 1, "Deleted"
+        page = as_map((yield from session.ask(*words, *ALL_FIELDS, **how | {"deadline": session.deadline()})))
+        records += map(Event, page[b"events"])
+        after, has_more = page[b"checkpoint"].decode(), page[b"has_more"]
+    return forgettings_in(records)
+
+
 def position_of(checkpoint: str) -> int:
     """Returns a checkpoint's position. A full checkpoint is a position, an @, and the id of a history."""
     return int(checkpoint.partition("@")[0])
@@ -113,10 +150,12 @@ class Subscription:
         while goes_on():
             try:
                 reply = yield from self._session.ask(*words, stream=stream, is_pooled=False, retries=goes_on)
+                events = [Event(row, stream) for row in as_map(reply)[b"events"]]
+                yield from open_events(self._session, events, retries=goes_on)
             except UnavailableError as error:
                 yield from wait_out(error, f"the subscription to {stream}", goes_on)
                 continue
-            if events := [Event(row, stream) for row in as_map(reply)[b"events"]]:
+            if events:
                 self._next = events[-1].version + 1
                 return events
         return []
@@ -162,12 +201,13 @@ class Projection:
         """Reads one page. If the server refuses checkpoints, the session notes that, and the call to itself takes the
         older path. That path has no full checkpoints, whole transactions or filters."""
         session, options = self._session, self._options
+        forgets = session.secrets is not None
         has_older_path = "@" not in self._checkpoint and not options.whole_transactions and not self._filter.words
         if has_older_path and not session.offers("checkpoints"):
-            rows, end, has_more = yield from older.read_page(
-                session, self._key, int(self._checkpoint), block, erasures=options.erasures
+            rows, last, has_more = yield from older.read_page(
+                session, self._key, int(self._checkpoint), block, erasures=options.erasures or forgets
             )
-            return self._batch_of(rows, str(end), has_more=has_more)
+            return self._batch_of(rows, forgettings_in(rows) if forgets else [], str(last), has_more=has_more)
         words: list[Word] = [
             "ESCAN",
             self._key,
@@ -181,7 +221,8 @@ class Projection:
             *self._filter.words,
             *ALL_FIELDS,
         ]
-        words += ["DELETIONS"] * options.erasures + ["WHOLE"] * options.whole_transactions
+        words += ["DELETIONS"] * (options.erasures or (forgets and not lacks_keys(self._key)))
+        words += ["WHOLE"] * options.whole_transactions
         words += ("READER", options.name) if options.name else ()
         try:
             deadline = None if block else session.deadline()
@@ -198,12 +239,14 @@ class Projection:
                 raise
             return (yield from self._read(count, *block))
         page = as_map(reply)
-        return self._batch_of(
-            list(map(Event, page[b"events"])), page[b"checkpoint"].decode(), has_more=page[b"has_more"]
-        )
+        rows, end, forgotten = list(map(Event, page[b"events"])), page[b"checkpoint"].decode(), list[Forgetting]()
+        if forgets:
+            forgotten = yield from forgettings_of(session, self._key, rows, self._checkpoint, end, retries=self._goes_on)
+            yield from open_events(session, rows, retries=self._goes_on)
+        return self._batch_of(rows, forgotten, end, has_more=page[b"has_more"])
 
-    def _batch_of(self, rows: list[Event], checkpoint: str, *, has_more: bool) -> Batch:
+    def _batch_of(self, rows: list[Event], forgotten: list[Forgetting], checkpoint: str, *, has_more: bool) -> Batch:
         items = items_of(rows, self._key, self._filter, erasures=self._options.erasures)
         batch = Batch(items, position_of(checkpoint), not has_more)
-        batch.full_checkpoint = checkpoint
+        batch.full_checkpoint, batch.forgotten = checkpoint, [one.subject for one in forgotten]
         return batch

@@ -1,8 +1,8 @@
 """The public interface of read models: ReadModel for the blocking client, and AsyncReadModel for asyncio.
 
 A read model is a set of SQL tables that three handlers of the application keep up to date: `setup` creates them,
-`apply` takes an event, and `erase` drops what erased events have left. An instance is one run of these handlers, and
-any number of instances may overlap.
+`apply` takes an event, and `erase` drops what erased events have left. With personal fields, a fourth, `forget`, drops a
+forgotten subject's values. An instance is one run of these handlers, and any number of instances may overlap.
 
 This file has no logic of its own. Each method starts an operation, a generator that does no I/O, which the client's
 `run` drives. The method then closes the operation's SQL connection, however it has ended."""
@@ -17,6 +17,7 @@ from concurrent import futures
 from typing import Any, TypedDict, Unpack
 
 from .effects import Operation, T
+from .errors import MisuseError
 from .filters import Filter
 from .loops import Stop
 from .model import Erasure, Event
@@ -25,7 +26,7 @@ from .model_source import Source
 from .model_table import NAME_CHARACTERS, NAME_LENGTH_MAX, Table
 from .model_watching import ModelStatus, Watcher, Write
 from .projecting import check_key
-from .sql import Database, Links, MisuseError
+from .sql import Database, Links
 
 # After a shutdown's cutoff, a thread gets this long to come out of its handler or its fetch, and to roll back.
 ROLLBACK_S = 1.0
@@ -37,6 +38,7 @@ class ModelOptions(TypedDict, total=False):
     setup: Callable[[Any], object]
     apply: Callable[[Any, Event], object]
     erase: Callable[[Any, Erasure], object]
+    forget: Callable[[Any, str], object]
     key: str
     types: Iterable[str]
     tags: Iterable[str]
@@ -70,6 +72,8 @@ class Definition:
         for role, handler in self._handlers.items():
             if handler is not None:
                 check_handler(role, handler, is_async=links.is_async)
+        if self._handlers["forget"] is not None and links.session.secrets is None:
+            raise MisuseError("the handler `forget` needs a client with `secrets`, which may be an empty list")
         conditions = Filter(key, options.get("types", ()), options.get("tags", ()), options.get("match", ()))
         self._name, self._stall_s, self._database = name, stall_s, Database(links, connect)
         self._source = Source(links.session, key, conditions)
@@ -81,8 +85,13 @@ class Definition:
 
     def instance(self, stop: Stop | None) -> Instance:
         """Returns a new instance, which the client's shutdown waits for."""
-        if missing := [role for role, handler in self._handlers.items() if handler is None]:
+        if missing := [role for role in ("setup", "apply", "erase") if self._handlers[role] is None]:
             raise MisuseError(f"a model starts only with `setup`, `apply` and `erase`, and this lacks `{missing[0]}`")
+        if self._source.session.secrets and self._handlers["forget"] is None:
+            raise MisuseError(
+                "a model whose client has a secret needs the handler `forget(sql, subject)`, which clears that "
+                "subject's values. A model without personal values can use a client with secrets=[]"
+            )
         return Instance(self._name, self._source, self.table(), Handlers(**self._handlers), stop)
 
 

@@ -16,6 +16,7 @@ from .effects import Command, Operation
 from .keys import key_of
 from .model import FIELDS, Event, Query, Word
 from .nodes import as_map
+from .opening import open_events
 from .session import Session
 
 PAGE_EVENTS = 1000
@@ -48,18 +49,19 @@ class Cursor:
         deadline: float | None = None,
         with_state: bool = False,
         has_older_path: bool = True,
+        opens: bool = True,
     ) -> None:
         """Without a `deadline`, each page has its own.
 
         `with_state` asks for what a commit's guards need: the source's bounds, and a token that detects later erasures.
-        The first reply, which has them, is kept as `state`."""
+        The first reply, which has them, is kept as `state`. Unless it `opens` them, personal fields get no keys."""
         if isinstance(source, str) and source.startswith("$") and not is_ordered(source):
             raise ValueError(f"expected a stream, $all, $ce-NAME, $et-TYPE, $tag-TAG or a Query, not {source!r}")
         if isinstance(after, str) and after.isdecimal():  # Replies and JSON have positions as strings.
             after = int(after)
         self.source, self.last, self.backwards, self.left = source, after, backwards, limit
         self._is_linearizable, self._deadline = linearizable, deadline
-        self._has_older_path = has_older_path
+        self._has_older_path, self._opens = has_older_path, opens
         self._state_words = () if not with_state else ("STATE",) if linearizable else ("STATE", "CONSISTENCY", "NODE")
         self.state: dict[bytes, Any] = {}
         self.has_more = limit != 0 and not (backwards and after == 0)
@@ -88,6 +90,8 @@ class Cursor:
             reply = yield from self._ask(session, ("ESCAN", *words), source)
             events = list(map(Event, reply[b"events"], repeat(source)))
             self.last = events[-1].version if events else self.last
+        if self._opens:
+            yield from open_events(session, events, deadline=self._deadline)
         self.left = None if self.left is None else self.left - len(events)
         self.has_more = bool(reply[b"has_more"]) and self.left != 0
         return events

@@ -21,6 +21,7 @@ from .effects import Operation
 from .errors import Error
 from .model import FIELDS, Event, Outcome, Versions, Word
 from .nodes import as_map
+from .opening import open_events
 from .reading import logger
 from .session import Session
 
@@ -70,7 +71,9 @@ def events_of(session: Session, outcome: Outcome, scope: str) -> Operation[list[
     position = outcome.position if recorded_at is None else recorded_at
     if not position:
         raise ValueError("only a command that has stored events, now or before with the same scope, can return them")
-    return (yield from find(session, position, scope))
+    events = yield from find(session, position, scope)
+    yield from open_events(session, events)
+    return events
 
 
 def repeat_at(session: Session, recorded_at: int, stream: str, deadline: float | None) -> Operation[Outcome]:

@@ -20,6 +20,8 @@ from typing import Any
 from redis import exceptions
 
 from .addresses import Node
+from .cipher import Secrets
+from .discretion import DiscreetHooks, log_failure
 from .effects import Command, Gate, NotSentError, Operation, Send, Sleep
 from .errors import (
     ConflictError,
@@ -146,11 +148,15 @@ def pause(seconds: float, deadline: float) -> Sleep:
 class Session:
     """What all operations of one client share."""
 
-    def __init__(self, nodes: Nodes, timeout_s: float, hooks: Hooks | None = None) -> None:
+    def __init__(
+        self, nodes: Nodes, timeout_s: float, hooks: Hooks | None = None, secrets: Sequence[bytes] | None = None
+    ) -> None:
         if not timeout_s >= 0:
             raise ValueError(f"the timeout must be a number of seconds, such as 30, not {timeout_s!r}")
         self.nodes, self.timeout_s = nodes, timeout_s
-        self.hooks = hooks or Hooks()
+        self.secrets = None if secrets is None else Secrets(secrets)
+        self.is_discreet = bool(self.secrets)  # it reports no message of a foreign exception
+        self.hooks = DiscreetHooks(hooks) if hooks and self.is_discreet else hooks or Hooks()
         self._lacking: dict[str, float] = {}  # until when
         self._warnings: set[str] = set()
         self.tag_erasures: dict[str, dict[str, bool]] = {}  # by tag, the progress of an `erase_tag` that has failed
@@ -165,6 +171,10 @@ class Session:
         if text not in self._warnings:
             self._warnings.add(text)
             logger.warning("%s", text)
+
+    def log_failure(self, error: BaseException, text: str, *arguments: object) -> None:
+        """Logs an error with as much of its traceback as this client may show."""
+        log_failure(error, text, *arguments, is_discreet=self.is_discreet)
 
     def offers(self, feature: str) -> bool:
         """Tells whether to try a feature: True unless the server has refused it in the last OLDER_S."""
@@ -233,8 +243,8 @@ class Session:
             name = str(commands[0][0]) if commands else ""
             try:
                 self.hooks.on_request(name, node.address, time.monotonic() - begun, refusal.code if refusal else None)
-            except Exception:  # The hook's error must not hide that the request is stored.
-                logger.exception("the hook on_request has failed")
+            except Exception as error:  # The hook's error must not hide that the request is stored.
+                self.log_failure(error, "the hook on_request has failed")
             if refusal is None:
                 return replies
             if has_next_address and time.monotonic() < until:

@@ -17,14 +17,11 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from .effects import Call, Operation
+from .errors import MisuseError
 from .session import Session
 
 CONNECTION_METHODS = "cursor", "commit", "rollback", "close"
 LIBPQ_IDLE, LIBPQ_INTRANS, LIBPQ_INERROR = 0, 2, 3  # its statuses of a transaction
-
-
-class MisuseError(ValueError, TypeError):
-    """A read model is used in a way that no retry can correct."""
 
 
 def call(function: Callable[..., Any], *arguments: Any) -> Operation[Any]:

@@ -9,7 +9,7 @@ from datetime import datetime
 from enum import Enum
 from typing import Any
 
-SCALARS = frozenset({str, int, float, bool, type(None)})
+from .plain import SCALARS
 
 
 def is_faithful(state: Any, copy: Any) -> bool:

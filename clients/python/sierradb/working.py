@@ -21,6 +21,7 @@ import time
 from collections.abc import Callable, Hashable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any
 
 from . import groups
@@ -28,10 +29,12 @@ from .backlog import Backlog, Held
 from .committing import Commit
 from .consumer import Consumer
 from .decision import Decision, as_list
+from .discretion import own_error, summary_of
 from .effects import Call, Operation, Sleep, Wait
 from .errors import (
     ConflictError,
     Error,
+    KeysUnavailableError,
     RefusedError,
     RetryLater,
     UnavailableError,
@@ -43,7 +46,8 @@ from .groups import Delivery, Terms
 from .hooks import caused_by, with_metadata
 from .keys import key_of
 from .loops import Ending, Stop
-from .model import Group
+from .model import Group, with_sealed_version
+from .opening import open_events
 from .projecting import wait_out
 from .reading import BLOCK_MS, PAGE_EVENTS, logger
 from .session import Session
@@ -111,7 +115,7 @@ class Worker:
                 else:
                     yield Wait(changed, BLOCK_MS / 1000)
         except Exception as error:
-            logger.exception("%s has ended", self._title)
+            self._session.log_failure(error, "%s has ended", self._title)
             self._error, self.loop.is_stopped = self._error or error, True
         except BaseException:
             self.loop.is_stopped = True
@@ -130,7 +134,8 @@ class Worker:
             try:
                 yield from self._tend()
             except Exception as error:
-                logger.warning("%s can't keep its leases: %s", self._title, error)
+                why = summary_of(error, is_discreet=True) if self._session.is_discreet else error
+                logger.warning("%s can't keep its leases: %s", self._title, why)
             yield Sleep(TICK_S)
 
     def watch(self) -> Operation[None]:
@@ -172,7 +177,8 @@ class Worker:
     def _give_back_at_end(self, left: list[Held], deadline: float | None) -> Operation[None]:
         for one in left:
             if one.is_interrupted:
-                yield from self._consumer.fail(one.delivery, InterruptedError("the worker was interrupted"), deadline)
+                failure = own_error(InterruptedError("the worker was interrupted"))
+                yield from self._consumer.fail(one.delivery, failure, deadline)
         yield from self._give_back([one for one in left if not one.is_interrupted], deadline)
         if self._consumer.may_have_strays:
             deadline = min(deadline or math.inf, time.monotonic() + GIVE_BACK_S)
@@ -252,7 +258,7 @@ class Worker:
             is_stuck = late or (self._backlog.running and now - self._backlog.moved_at >= patience_s)
         for one in late:
             logger.error("%s has taken over %g s for %r", self._group.name, limit_s, one.delivery.event)
-            yield from self._release(one, TimeoutError(f"the handler took more than {limit_s:g} s"))
+            yield from self._release(one, own_error(TimeoutError(f"the handler took more than {limit_s:g} s")))
         if now - self._renewed_at >= patience_s:
             self._renewed_at = now
             yield from self._renew()
@@ -298,8 +304,10 @@ class Worker:
         except Exception as error:
             is_outage = isinstance(error, UnavailableError | UnknownOutcomeError)
             if not is_outage and not isinstance(error, RetryLater):
-                logger.exception("%s has failed on version %d of %s", self._group.name, event.version, event.stream)
-            yield from self._release(held, error, deadline=time.monotonic() + GIVE_BACK_S if is_outage else None)
+                place = self._group.name, event.version, event.stream
+                self._session.log_failure(error, "%s has failed on version %d of %s", *place)
+            failure = RetryLater(timedelta()) if isinstance(error, KeysUnavailableError) else error
+            yield from self._release(held, failure, deadline=time.monotonic() + GIVE_BACK_S if is_outage else None)
             if is_outage:
                 raise
         except BaseException:
@@ -349,6 +357,10 @@ class Worker:
         decision.is_older |= delivery.is_older
         decision.goes_on = self.loop.goes_on
         while True:
+            if session.secrets is not None and with_sealed_version([delivery.event]):
+                yield from self._open(held)
+                if not self._backlog.is_running(held):
+                    return False
             call = Call(self._handler, decision, (delivery.event,), options.handler_timeout, is_isolated=True)
             events = as_list((yield call))
             if not self._backlog.is_running(held):
@@ -364,6 +376,12 @@ class Worker:
                 if events and time.monotonic() >= deadline:
                     raise
                 decision.retry(conflict)
+
+    def _open(self, held: Held) -> Operation[None]:
+        """Fetches the keys of an event's personal fields. That doesn't count towards the handler's time limit."""
+        spent_s, held.begun_at = time.monotonic() - held.begun_at, math.inf
+        yield from open_events(self._session, [held.delivery.event], retries=self.loop.goes_on)
+        held.begun_at = time.monotonic() - spent_s
 
     def _commit(self, commit: Commit, delivery: Delivery, *, is_older: bool) -> Operation[bool]:
         """Commits and acknowledges. Returns False if a plain XACK finds that this delivery no longer has the event.

@@ -1,0 +1,170 @@
+"""Defines Personal, the wrapper that marks a field of an event as personal, and the tally of its readings.
+
+A personal value belongs to a subject, a person with a key of their own. Codecs know no keys, and write the *open form*,
+`{"$personal": subject, "value": …}`, in which null means forgotten. The client *seals* each one that has a value: it
+stores `{"$sealed": "subject:box"}` instead, where the box is the encrypted value.
+
+Nothing but a *reading* of `value` reveals a value. While an event is encoded, a Tally notes each reading, and the event
+is refused unless its bytes have exactly one open form for each. So no serialiser can store a value plain in silence.
+The library's own checks use `peek`, which doesn't count."""
+
+import copy
+import re
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Any, Generic, NamedTuple, NoReturn, Self, TypeVar, final
+
+from .errors import MisuseError
+
+T_co = TypeVar("T_co", covariant=True)
+SUBJECT = re.compile(r"[A-Za-z0-9_.{}-]{1,128}")
+OPEN, VALUE, SEALED = "$personal", "value", "$sealed"
+
+
+class Reading(NamedTuple):
+    """What a reading of a value and the open form that it accounts for must have in common."""
+
+    subject: str
+    is_null: bool
+
+
+class Tally:
+    """Notes the readings of personal values within a `with` block, in this thread or task.
+
+    `withheld` has the JSON for each placeholder that `forms.withhold` has given to a serialiser instead of a value."""
+
+    __slots__ = "_token", "readings", "withheld"
+
+    def __init__(self) -> None:
+        self.readings: list[Reading] = []
+        self.withheld: dict[bytes, bytes] = {}
+
+    def __enter__(self) -> Self:
+        self._token = current_tally.set(self)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        current_tally.reset(self._token)
+
+
+current_tally: ContextVar[Tally | None] = ContextVar("sierradb_tally", default=None)
+
+
+@final
+class Personal(Generic[T_co]):
+    """A value that is encrypted with its subject's key, and reads as None once that subject is forgotten.
+
+    Printing hides the value, and serialisers that don't know this class can't reach it. What you copy out of `value`
+    is no longer protected."""
+
+    __slots__ = "_box", "_reveal", "_subject"
+    __iter__ = None  # `__getitem__` would otherwise make it iterable
+
+    def __init__(self, subject: str, value: T_co | None) -> None:
+        self._subject = checked_subject(subject)
+        self._reveal: Callable[[], T_co | None] = lambda: value
+        self._box: str | None = None
+
+    @property
+    def subject(self) -> str:
+        """The id of the person whose key encrypts the value. It is stored plain."""
+        return self._subject
+
+    @property
+    def value(self) -> T_co | None:
+        """The value, or None if the subject is forgotten. Raises DecodingError if the field is still sealed."""
+        value = self._reveal()
+        if tally := current_tally.get():
+            tally.readings.append(Reading(self._subject, value is None))
+        return value
+
+    @property
+    def is_forgotten(self) -> bool:
+        """Tells whether the value is gone. Raises DecodingError if the field is still sealed."""
+        return self._reveal() is None
+
+    @property
+    def is_sealed(self) -> bool:
+        """Tells whether a client with `secrets=[]` has read the field, so that only its subject is known."""
+        return self._box is not None
+
+    def __getitem__(self, name: str) -> Any:
+        """Answers to the names of the open form, so that a downcast can treat it as one."""
+        if name not in (OPEN, VALUE):
+            raise KeyError(name)
+        return self.value if name == VALUE else self._subject
+
+    def get(self, name: str, default: Any = None) -> Any:
+        """Answers to the names of the open form, as a dictionary does."""
+        return self[name] if name in (OPEN, VALUE) else default
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Personal):
+            return NotImplemented
+        if (self._subject, self._box) != (other._subject, other._box):
+            return False
+        return self.is_sealed or bool(self._reveal() == other._reveal())
+
+    def __hash__(self) -> int:
+        return hash(self._subject)
+
+    def __repr__(self) -> str:
+        state = "sealed" if self.is_sealed else "forgotten" if self.is_forgotten else "hidden"
+        return f"Personal({self._subject!r}, <{state}>)"
+
+    def __copy__(self) -> "Personal[T_co]":
+        return self
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> "Personal[T_co]":
+        return converted(self, lambda value: copy.deepcopy(value, memo))
+
+    def __reduce_ex__(self, protocol: object) -> NoReturn:
+        raise MisuseError("a Personal can't be pickled, because the copy would outlive `forget`")
+
+    @classmethod
+    def __get_pydantic_core_schema__(cls, source: Any, handler: Any) -> Any:
+        from .pydantic import schema_of
+
+        return schema_of(source, handler)
+
+
+def is_subject(subject: object) -> bool:
+    """Tells whether this is a valid subject."""
+    return isinstance(subject, str) and SUBJECT.fullmatch(subject) is not None
+
+
+def checked_subject(subject: str) -> str:
+    """Returns a subject as a plain string. The error doesn't quote it, since it may be a value in the wrong place."""
+    if not is_subject(subject):
+        raise MisuseError("a subject is a string of 1 to 128 letters, digits or characters of _.-{}, such as a random id")
+    return str.__str__(subject)
+
+
+def is_open_form(plain: object) -> bool:
+    """Tells whether parsed JSON is an open form."""
+    return isinstance(plain, dict) and len(plain) == 2 and VALUE in plain and is_subject(plain.get(OPEN))
+
+
+def peek(personal: Personal[Any]) -> Any:
+    """Returns the value without noting a reading."""
+    return personal._reveal()
+
+
+def converted(personal: Personal[Any], convert: Callable[[Any], Any]) -> Personal[Any]:
+    """Returns the field with its value in another form. One that is sealed or forgotten has none to convert."""
+    if personal.is_sealed or (value := peek(personal)) is None:
+        return personal
+    if (result := convert(value)) is None:
+        raise MisuseError("a personal value would become null, which means forgotten: give it a form that JSON has")
+    return Personal(personal.subject, result)
+
+
+def still_sealed(subject: str, box: str, failure: Callable[[], Exception]) -> Personal[Any]:
+    """Returns a field whose box hasn't been opened. Each use of its value raises a `failure`."""
+
+    def refuse() -> NoReturn:
+        raise failure()
+
+    personal: Personal[Any] = Personal(subject, None)
+    personal._reveal, personal._box = refuse, box
+    return personal
