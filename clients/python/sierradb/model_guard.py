@@ -16,6 +16,7 @@ import threading
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from typing import Any
 
+from .discretion import own_error
 from .sql import Link
 
 COMMITS = "commit", "executescript"
@@ -46,10 +47,11 @@ class Guard:
             if outer.cr_frame:  # A coroutine that has ended has no frame.
                 outer.close()
                 inner.close()
-                raise TypeError(f"the handler hasn't awaited {inner.__name__}: make it `async`, and add `await`")
+                advice = f"the handler hasn't awaited {inner.__name__}: make it `async`, and add `await`"
+                raise own_error(TypeError(advice))
         while self._pending:
             if not (pending := self._pending.pop()).is_used:
-                raise TypeError(f"the handler hasn't awaited, entered or read the result of {pending.name}")
+                raise own_error(TypeError(f"the handler hasn't awaited, entered or read the result of {pending.name}"))
         self._check()
         has_committed, self._has_committed = self._has_committed, False
         return has_committed
@@ -105,7 +107,7 @@ class Guard:
     def _refuse_late(self) -> None:
         """Raises unless a later handler of the instance makes the call, on an object that it has kept."""
         if self._caller() is not self._runner:
-            error = RuntimeError("`sql` was used after its handler had returned: wait for all its statements")
+            error = own_error(RuntimeError("`sql` was used after its handler had returned: wait for all its statements"))
             on_late, self._on_late = self._on_late, None
             if on_late:
                 on_late(error)
@@ -114,7 +116,8 @@ class Guard:
     def _check(self) -> None:
         if self._has_rolled_back or (not self._has_committed and self._link.is_idle()):
             self._has_rolled_back = True
-            raise RuntimeError("a handler has ended the batch's transaction: it must neither commit nor roll back")
+            advice = "a handler has ended the batch's transaction: it must neither commit nor roll back"
+            raise own_error(RuntimeError(advice))
 
 
 class Guarded:

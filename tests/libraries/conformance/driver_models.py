@@ -26,8 +26,9 @@ class Strange(BaseException):
 class Model:
     """A model of the blocking client. Each run has a definition of its own, whose handlers belong to that call."""
 
-    def __init__(self, db, name, database, handlers=True, **options):
-        self.db, (self.kind, self.address), self.roles = db, database, ROLES * handlers
+    def __init__(self, db, name, database, handlers=True, forgets=False, **options):
+        self.db, (self.kind, self.address) = db, database
+        self.roles = (ROLES + ("forget",) * forgets) * handlers
         self.define = functools.partial(self.client().read_model, name, self.connect, **options)
         self.model = self.define()
 

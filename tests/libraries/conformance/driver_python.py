@@ -18,6 +18,7 @@ import driver_models
 import faulty
 from driven import Driven
 from driver_models import Strange
+from driver_personal import Encoder
 from driver_values import decode, encode, encode_error
 from payments import Payments
 from sierradb import Client, Outcome, Park, RetryLater, Snapshots, Versions, contention
@@ -29,6 +30,7 @@ inboxes, clients, stops, numbers = {}, {}, collections.defaultdict(threading.Eve
 writing, services, exporters, shutdowns, models = threading.Lock(), {}, {}, [], {}
 repeats = {}  # the outcomes of repeated commands, by client and position, for `events_of`
 doubts = {}  # the errors of appends whose outcome is unknown, by their keys
+encoders = collections.defaultdict(Encoder)  # by client
 
 
 def say(id, **line):
@@ -51,7 +53,7 @@ def answer(view, line):
     return view.read(*line["read"]) if "read" in line else fold(view, *line["fold"])
 
 
-def call_back(id, view, *arguments):
+def call_back(id, client, view, *arguments):
     """Each call of a function has an id of its own."""
     own, last_error = f"{id}.{next(numbers)}", None
     inbox = inboxes[own] = queue.SimpleQueue()
@@ -63,7 +65,7 @@ def call_back(id, view, *arguments):
             say(own, **encode_error(last_error := error))
     del inboxes[own]
     if "decided" in line:
-        return line["decided"]
+        return list(map(encoders[client].event_of, line["decided"]))
     raise last_error if line["fail"] == "again" else \
         {"own": RuntimeError, "park": Park, "later": RetryLater, "strange": Strange,
          "unavailable": UnavailableError}[line["fail"]](line["with"])
@@ -131,7 +133,7 @@ def result_of(client, do, args, options):
             shutdowns.append(lambda: db.shutdown(**options))
             return None
         case "append":
-            return append(db, args, options)
+            return append(db, list(map(encoders[client].event_of, args)), options)
         case "decide":
             outcome = db.decide(*args, **options)
             repeats.update({(client, outcome.position): outcome} if outcome.is_repeat else {})
@@ -144,7 +146,7 @@ def result_of(client, do, args, options):
 
 
 def run(id, client, do, args, options):
-    args = [(lambda *given: call_back(id, *given)) if arg is callable else arg for arg in args]
+    args = [(lambda *given: call_back(id, client, *given)) if arg is callable else arg for arg in args]
     options |= {"stop": stops[id]} if do in ("project", "follow", "work") else {}
     try:
         if do == "connect":
