@@ -17,6 +17,7 @@ from .errors import MisuseError
 SECRET_BYTES, KEY_BYTES, NONCE_BYTES, TAG_BYTES = 32, 64, 12, 16
 # A value is padded to a multiple of this length, so that its box shows only its rough length.
 PADDING_BYTES = 32
+Buffer = bytes | bytearray | memoryview
 
 
 class Cipher:
@@ -67,9 +68,9 @@ class Secrets:
     """A client's secrets. The first wraps new keys, and any may unwrap one. Without any, it counts as false."""
 
     def __init__(self, secrets: Sequence[bytes]) -> None:
-        if not isinstance(secrets, Sequence) or isinstance(secrets, str | bytes | bytearray | memoryview):
+        if not isinstance(secrets, Sequence) or isinstance(secrets, str | Buffer):
             raise MisuseError(f"expected a list as `secrets`, as in secrets=[secret], not a {type(secrets).__name__}")
-        if not all(isinstance(one, bytes | bytearray | memoryview) and len(bytes(one)) == SECRET_BYTES for one in secrets):
+        if not all(isinstance(one, Buffer) and len(bytes(one)) == SECRET_BYTES for one in secrets):
             raise MisuseError(
                 f"a secret is exactly {SECRET_BYTES} random bytes: decode a text first, as with bytes.fromhex or "
                 "base64.b64decode"

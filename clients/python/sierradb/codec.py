@@ -5,8 +5,8 @@ turn one version's JSON into the next, and then builds the class. Encoding decod
 that would lose data. Snapshots, the cached states of folds, are never decoded as events.
 
 Personal fields stay opaque in the encoded event, and the client seals them. A `dump` may keep each Personal, or read it
-once for its open form. A downcast gets Personal objects, and may move or drop them. Upcasters get open forms, and `load`
-gets Personal objects. No error about an event with such fields has another error's text, which may quote a value."""
+once for its open form. A downcast gets Personal objects, and may move or drop them. Upcasters get open forms, and
+`load` gets Personal objects. No error about such an event has a foreign error's text, which may quote a value."""
 
 import contextlib
 import functools
@@ -37,8 +37,8 @@ Upcaster = Callable[[Any], Any]
 SYSTEM_TYPES = {"ScheduleCancelled", "CommandHandled"}
 WARNINGS_MAX = 1000
 DUMP_ADVICE = (
-    "A dump must keep each Personal in its result, or write its open form. For pydantic, use `model_dump`. For msgspec, "
-    "use `dump` and `load` of sierradb.msgspec."
+    "A dump must keep each Personal in its result, or write its open form. For pydantic, use `model_dump`. For "
+    "msgspec, use `dump` and `load` of sierradb.msgspec."
 )
 
 
@@ -224,7 +224,7 @@ class Codec(Generic[E]):
         data = event.data if is_sealed else None
         try:
             value = self._upcast_and_load(schema, data if is_sealed else event.data, version, renamings, is_sealed)
-            if not is_sealed:
+            if self._load is not from_plain:
                 check_marks(value)
         except Exception as error:
             reason = discreet(error)

@@ -22,11 +22,11 @@ DOLLAR, BACKSLASH = b"$\\"
 # An escape of a printable ASCII character can hide a name from a search for its bytes.
 ESCAPE = re.compile(rb"\\u00[2-7]")
 PLACEHOLDER = f"withheld-{os.urandom(8).hex()}-"
-OUTSIDE = "a Personal is serialised only as a part of a new event: use Codec.encode, or put it into a NewEvent's payload"
+OUTSIDE = "a Personal is serialised only as a part of a new event: use Codec.encode, or put it into a NewEvent"
 
 
 class Form(NamedTuple):
-    """An open form, which has the bytes from `start` to `end`. Its value has those from `value_start` to `value_end`."""
+    """An open form, with the bytes from `start` to `end`. Its value has those from `value_start` to `value_end`."""
 
     reading: Reading
     start: int
@@ -155,7 +155,7 @@ def draft_of(payload: object, metadata: object) -> Draft:
     with Tally() as tally:
         meta = None if metadata is None else to_bytes(metadata)
         if tally.readings or (meta and may_have_forms(meta) and forms_in(meta)):
-            raise MisuseError("metadata is never encrypted, so it can't have a personal field: move that to the payload")
+            raise MisuseError("metadata is never encrypted, so it can't have a personal field: use the payload")
         text = to_bytes(payload)
     if not tally.readings and not may_have_forms(text):
         return Draft(text, meta and unmarked(meta), [])

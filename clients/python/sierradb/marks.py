@@ -4,14 +4,19 @@ Python doesn't check annotations, and no reading would reveal that mistake. So t
 codec's reading back. It knows every class that has annotations: dataclasses, TypedDict, pydantic's and msgspec's."""
 
 import functools
+import inspect
 import re
+import sys
 import types
 import typing
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from .errors import MisuseError
 from .personal import Personal
+
+# From Python 3.14 on, reading an annotation evaluates it. The format FORWARDREF then tolerates unknown names.
+UNEVALUATED: dict[str, Any] = {"format": 3} if sys.version_info >= (3, 14) else {}
 
 
 def check_marks(value: object) -> None:
@@ -55,10 +60,12 @@ def check_generic(origin: Any, arguments: tuple[Any, ...], value: object) -> Non
         check_field(filled, getattr(value, name, None), f"{type(value).__name__}.{name}")
 
 
-@functools.lru_cache(maxsize=4096)
-def personal_fields(kind: type) -> dict[str, Any]:
+def find_personal_fields(kind: type) -> dict[str, Any]:
     """Returns the annotations of those fields of a class in which Personal occurs, at any depth."""
     return {name: field for name, field in annotations_of(kind).items() if mentions_personal(field, {kind})}
+
+
+personal_fields: Callable[[Any], dict[str, Any]] = functools.lru_cache(maxsize=4096)(find_personal_fields)
 
 
 def mentions_personal(kind: Any, seen: set[int | type]) -> bool:
@@ -89,7 +96,7 @@ def annotations_of(kind: type) -> dict[str, Any]:
     """Returns the annotations of a class and its bases."""
     found = {}
     for base in reversed(kind.__mro__):
-        for name, annotation in getattr(base, "__annotations__", {}).items():
+        for name, annotation in inspect.get_annotations(base, **UNEVALUATED).items():
             found[name] = resolved(annotation, base)
     return {name: one for name, one in found.items() if typing.get_origin(one) is not typing.ClassVar}
 
@@ -100,6 +107,7 @@ def resolved(annotation: Any, owner: type) -> Any:
     try:
         return typing.get_type_hints(holder, localns={owner.__name__: owner})["field"]
     except Exception:
+        annotation = getattr(annotation, "__forward_arg__", annotation)
         if not isinstance(annotation, str):
             return annotation
     if not (found := re.match(r"(.*?)\bPersonal\b", annotation)):

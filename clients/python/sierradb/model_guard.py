@@ -107,7 +107,8 @@ class Guard:
     def _refuse_late(self) -> None:
         """Raises unless a later handler of the instance makes the call, on an object that it has kept."""
         if self._caller() is not self._runner:
-            error = own_error(RuntimeError("`sql` was used after its handler had returned: wait for all its statements"))
+            advice = "`sql` was used after its handler had returned: wait for all its statements"
+            error = own_error(RuntimeError(advice))
             on_late, self._on_late = self._on_late, None
             if on_late:
                 on_late(error)

@@ -147,7 +147,7 @@ class Table:
             yield from self.link.commit()
             raise MisuseError("a read model needs transactions: `connect` must return a connection without autocommit")
 
-    def insert(self, *, forgets: bool) -> Operation[None]:
+    def insert(self, *, forgets: bool = False) -> Operation[None]:
         """Adds the row of a new model. It fails if another instance has just done that."""
         values = ", ".join(map(literal, (self._name, self._source, NEW)))
         yield from self._begin()

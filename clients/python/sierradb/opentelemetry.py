@@ -76,7 +76,8 @@ class TracingHooks(Hooks):
 def record(span: trace.Span, error: Exception) -> None:
     """Adds an exception to a span. That of a client with a secret goes without its message, which may be personal."""
     if is_private(error):
-        span.add_event("exception", {"exception.type": type(error).__qualname__, "exception.stacktrace": trace_of(error)})
+        attributes = {"exception.type": type(error).__qualname__, "exception.stacktrace": trace_of(error)}
+        span.add_event("exception", attributes)
     else:
         span.record_exception(error)
 

@@ -136,7 +136,7 @@ def is_subject(subject: object) -> bool:
 def checked_subject(subject: str) -> str:
     """Returns a subject as a plain string. The error doesn't quote it, since it may be a value in the wrong place."""
     if not is_subject(subject):
-        raise MisuseError("a subject is a string of 1 to 128 letters, digits or characters of _.-{}, such as a random id")
+        raise MisuseError("a subject has 1 to 128 letters, digits or characters of _.-{}, such as a random id")
     return str.__str__(subject)
 
 

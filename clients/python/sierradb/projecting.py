@@ -116,9 +116,10 @@ def forgettings_of(
     records, end, has_more = list[Event](), position_of(checkpoint), True
     while has_more and position_of(after) < end:
         words = "ESCAN", KEYS, "-", end, "AFTER", after, "DELETIONS", "COUNT", PAGE_EVENTS, "EVENT", 1, "Deleted"
-        page = as_map((yield from session.ask(*words, *ALL_FIELDS, **how | {"deadline": session.deadline()})))
-        records += map(Event, page[b"events"])
-        after, has_more = page[b"checkpoint"].decode(), page[b"has_more"]
+        how["deadline"] = session.deadline()
+        reply = as_map((yield from session.ask(*words, *ALL_FIELDS, **how)))
+        records += map(Event, reply[b"events"])
+        after, has_more = reply[b"checkpoint"].decode(), reply[b"has_more"]
     return forgettings_in(records)
 
 
@@ -241,7 +242,8 @@ class Projection:
         page = as_map(reply)
         rows, end, forgotten = list(map(Event, page[b"events"])), page[b"checkpoint"].decode(), list[Forgetting]()
         if forgets:
-            forgotten = yield from forgettings_of(session, self._key, rows, self._checkpoint, end, retries=self._goes_on)
+            after = self._checkpoint
+            forgotten = yield from forgettings_of(session, self._key, rows, after, end, retries=self._goes_on)
             yield from open_events(session, rows, retries=self._goes_on)
         return self._batch_of(rows, forgotten, end, has_more=page[b"has_more"])
 

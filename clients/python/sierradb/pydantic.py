@@ -1,7 +1,7 @@
 """Lets pydantic's models have fields of the type Personal. Pydantic finds this through that class, and imports it.
 
 Validation takes a Personal or an open form, and validates the value. `model_dump()` keeps the field opaque. A dump to
-JSON works only within `Codec.encode`, and raises anywhere else, so that no log or HTTP reply gets a value by mistake."""
+JSON works only within `Codec.encode`, and raises anywhere else, so that no log or HTTP reply gets a value."""
 
 import typing
 from typing import Any

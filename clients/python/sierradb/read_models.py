@@ -1,8 +1,8 @@
 """The public interface of read models: ReadModel for the blocking client, and AsyncReadModel for asyncio.
 
 A read model is a set of SQL tables that three handlers of the application keep up to date: `setup` creates them,
-`apply` takes an event, and `erase` drops what erased events have left. With personal fields, a fourth, `forget`, drops a
-forgotten subject's values. An instance is one run of these handlers, and any number of instances may overlap.
+`apply` takes an event, and `erase` drops what erased events have left. With personal fields, a fourth, `forget`, drops
+a forgotten subject's values. An instance is one run of these handlers, and any number of instances may overlap.
 
 This file has no logic of its own. Each method starts an operation, a generator that does no I/O, which the client's
 `run` drives. The method then closes the operation's SQL connection, however it has ended."""

@@ -90,7 +90,7 @@ def create(session: Session, payloads: Mapping[str, bytes], deadline: float | No
 
 
 def ask(session: Session, commands: Iterable[Command], tolerated: set[str], **how: Any) -> Operation[list[Any]]:
-    """Sends commands about keys, and returns their replies, among which errors with the `tolerated` codes are values."""
+    """Sends commands about keys, and returns their replies. Errors with the `tolerated` codes are among them."""
 
     def judge(replies: list[Any]) -> list[Any]:
         check([reply for reply in replies if isinstance(reply, Exception) and code_of(reply) not in tolerated])
@@ -100,7 +100,7 @@ def ask(session: Session, commands: Iterable[Command], tolerated: set[str], **ho
     for at in range(0, len(listed), PIPELINE_MAX):
         part = listed[at : at + PIPELINE_MAX]
         streams = [str(command[1]) for command in part]
-        options = how | {"deadline": how.get("deadline") or session.deadline(), "streams": streams.copy}
+        options: dict[str, Any] = how | {"deadline": how.get("deadline") or session.deadline(), "streams": streams.copy}
         try:
             replies += yield from session.request(
                 part, streams[0], judge=judge, feature="commits", has_older_path=False, **options
