@@ -11,12 +11,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-import boxes
 import pytest
 from databases import Database
 from driver import Driver, RemoteClient
 from driver_values import Draft, Marked, OpenedEvent
 from sample_model import Model, Steps
+from support import boxes
 from support.node import first_port
 from support.proxy import Proxy
 from support.tenants import Store

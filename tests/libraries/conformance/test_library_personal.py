@@ -1,17 +1,17 @@
 """Tests how each client library writes personal fields: a value is sealed, or its event is refused.
 
-The fixtures are those of personal.py, and boxes.py judges the stored bytes. A Marked is a personal field, and a Draft
+The fixtures are those of personal.py, and support.boxes judges the stored bytes. A Marked is a personal field, and a Draft
 an event with such fields. The scenarios are those of clients/SCENARIOS.md."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor
 
-import boxes
 import pytest
 from driver import TESTED, RemoteClient
 from driver_values import Draft, Marked
 from personal import IS_SEALED, OTHER_SECRET, SECRET, VALUE, order_of, requests_of, values
 from sierradb import DecodingError, Group, NewEvent, UnavailableError
+from support import boxes
 from support.timing import DEADLINE_S
 from vectors import VECTORS
 

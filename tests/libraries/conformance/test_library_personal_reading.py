@@ -11,12 +11,12 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
-import boxes
 import pytest
 from driver_values import ForgottenError, Marked
 from personal import OTHER_SECRET, SECRET, VALUE, names_a_key, order_of, requests_of, values
 from sierradb import DecodingError, Group, NewEvent, Park, Query, RefusedError, UnavailableError, UnknownOutcomeError
 from sierradb.folding import snapshots_of
+from support import boxes
 from support.command_line import sierradb
 from support.node import wait_for
 from support.timing import DEADLINE_S

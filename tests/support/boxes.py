@@ -1,6 +1,6 @@
 """Seals and opens personal fields as clients/SCENARIOS.md defines them, and shares no code with a library.
 
-The scenarios judge stored bytes with these functions, and store events that no library would. A box is the base64 of a
+Tests judge stored bytes with these functions, and store events that no library would. A box is the base64 of a
 nonce, a ciphertext and a tag. A subject's key is boxed under a secret, and a field under the key's first half."""
 
 import base64
