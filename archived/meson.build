@@ -1,8 +1,8 @@
 # The decisions (checked by tests/check_core_symbols.py).
 archive_core_lib = static_library('archive_core',
-  'core/dispatch.c', 'core/erasure.c', 'core/ownership.c', 'core/listing.c', 'core/name.c', 'core/peer.c',
-  'core/plan.c', 'core/repair.c', 'core/rounds.c', 'core/scrub.c', 'core/shipper.c', 'core/stop.c',
-  'core/succession.c', 'core/upkeep.c', 'core/versions.c', 'core/work.c',
+  'core/cycles.c', 'core/dispatch.c', 'core/erasure.c', 'core/listing.c', 'core/maintenance.c', 'core/name.c',
+  'core/ownership.c', 'core/peer.c', 'core/plan.c', 'core/repair.c', 'core/scrub.c', 'core/shipper.c', 'core/stop.c',
+  'core/succession.c', 'core/versions.c', 'core/work.c',
   include_directories: root, link_with: [proto_lib, common_lib])
 # Formats and files, without a network.
 archive_formats_lib = static_library('archive_formats',

@@ -1,12 +1,12 @@
 /* The dispatch takes the buckets in turn, for one step each, so that no bucket's backlog holds up
  * another.
  *
- * Urgent work goes before upkeep. A bucket runs one step at a time, so that its log is read from
- * front to back, but a step that is slow lets a further one begin beside it.
+ * Urgent work goes before maintenance. A bucket runs one step at a time, so that its log is read
+ * from front to back, but a step that is slow lets a further one begin beside it.
  *
  * Invariants:
- * 1. Urgent work and upkeep have their own shares of the workers, and upkeep leaves one slot of
- *    each bucket free. So upkeep that hangs never stops new entries.
+ * 1. Urgent work and maintenance have their own shares of the workers, and maintenance leaves one
+ *    slot of each bucket free. So maintenance that hangs never stops new entries.
  * 2. A shipper learns of a new term, or is released, only while none of its steps runs.
  * 3. Later news replaces earlier news that no worker has read, but doesn't drop its cut. */
 #include "archived/core/dispatch.h"
@@ -17,7 +17,7 @@
 #define NEWS_MS_MAX 30000
 
 /* The arrays with two elements are indexed by is_urgent. */
-enum { UPKEEP, URGENT };
+enum { MAINTENANCE, URGENT };
 
 static bool take_of_class(struct dispatch *dispatch, bool is_urgent, int64_t now_ms,
                           struct dispatch_task *ret_task, int64_t *until_ms);
@@ -89,7 +89,7 @@ bool dispatch_take(struct dispatch *dispatch, int64_t now_ms, struct dispatch_ta
 static bool take_of_class(struct dispatch *dispatch, bool is_urgent, int64_t now_ms,
                           struct dispatch_task *ret_task, int64_t *until_ms)
 {
-    if (dispatch->busy[is_urgent] >= (is_urgent ? URGENT_WORKERS : UPKEEP_WORKERS))
+    if (dispatch->busy[is_urgent] >= (is_urgent ? URGENT_WORKERS : MAINTENANCE_WORKERS))
         return false;
     for (uint32_t i = 1; i <= dispatch->count; i++) {
         const uint32_t number = (dispatch->last[is_urgent] + i) % dispatch->count;
@@ -102,7 +102,7 @@ static bool take_of_class(struct dispatch *dispatch, bool is_urgent, int64_t now
         unsigned slot = 0;
         while (slot < PLAN_SLOTS - 1 && state->slots[slot].use != SLOT_FREE)
             slot++;
-        state->slots[slot] = (struct step_slot){is_urgent ? SLOT_URGENT : SLOT_UPKEEP, now_ms};
+        state->slots[slot] = (struct step_slot){is_urgent ? SLOT_URGENT : SLOT_MAINTENANCE, now_ms};
         dispatch->last[is_urgent] = number;
         dispatch->busy[is_urgent]++;
         *ret_task = (struct dispatch_task){.bucket = number, .slot = slot, .is_urgent = is_urgent};
@@ -120,7 +120,7 @@ static int64_t ready_ms(const struct dispatch *dispatch, const struct dispatch_b
     if (changes_term(state))
         return is_urgent && free_slots == PLAN_SLOTS ? 0 : INT64_MAX;
     if (!state->leads || free_slots == 0 ||
-        (!is_urgent && count_slots(state, SLOT_UPKEEP) == PLAN_SLOTS - 1))
+        (!is_urgent && count_slots(state, SLOT_MAINTENANCE) == PLAN_SLOTS - 1))
         return INT64_MAX;
     int64_t at_ms = is_urgent && state->has_news ? 0 : state->ready_ms[is_urgent];
     for (unsigned i = 0; i < PLAN_SLOTS; i++) {
@@ -144,7 +144,7 @@ enum dispatch_mail dispatch_read(struct dispatch *dispatch, const struct dispatc
     state->has_news = false;
     state->read_term = state->leads ? state->news.point.term : UINT64_MAX;
     state->read_generation = state->news.generation;
-    state->ready_ms[UPKEEP] = state->ready_ms[URGENT] = 0;
+    state->ready_ms[MAINTENANCE] = state->ready_ms[URGENT] = 0;
     *ret_news = state->news;
     return state->leads ? MAIL_NEWS : MAIL_RELEASE;
 }
@@ -156,7 +156,7 @@ bool dispatch_leads(const struct dispatch *dispatch, uint32_t bucket, uint64_t t
 }
 
 /* Any finished step may make work of either class possible. An urgent task that ends in STEP_WAIT
- * may still have judged objects, which upkeep waits for, so upkeep is always woken. */
+ * may still have judged objects, which maintenance waits for, so maintenance is always woken. */
 bool dispatch_finish(struct dispatch *dispatch, const struct dispatch_task *task,
                      const struct step *step, const struct shipper_report *report)
 {
@@ -167,7 +167,7 @@ bool dispatch_finish(struct dispatch *dispatch, const struct dispatch_task *task
     ASSERT(state->slots[task->slot].use != SLOT_FREE);
     state->slots[task->slot].use = SLOT_FREE;
     dispatch->busy[task->is_urgent]--;
-    state->ready_ms[UPKEEP] = 0;
+    state->ready_ms[MAINTENANCE] = 0;
     if (step->kind == STEP_WAIT)
         state->ready_ms[task->is_urgent] = step->until_ms;
     else
@@ -179,14 +179,14 @@ bool dispatch_finish(struct dispatch *dispatch, const struct dispatch_task *task
 void dispatch_check_invariants(const struct dispatch *dispatch)
 {
     unsigned urgent = 0;
-    unsigned upkeep = 0;
+    unsigned maintenance = 0;
     for (uint32_t i = 0; i < dispatch->count; i++) {
         const struct dispatch_bucket *state = &dispatch->buckets[i];
         urgent += count_slots(state, SLOT_URGENT);
-        upkeep += count_slots(state, SLOT_UPKEEP);
-        ASSERT(count_slots(state, SLOT_UPKEEP) < PLAN_SLOTS);
+        maintenance += count_slots(state, SLOT_MAINTENANCE);
+        ASSERT(count_slots(state, SLOT_MAINTENANCE) < PLAN_SLOTS);
         ASSERT(!state->leads || state->news.point.idx != 0);
     }
     ASSERT(urgent == dispatch->busy[URGENT] && urgent <= URGENT_WORKERS);
-    ASSERT(upkeep == dispatch->busy[UPKEEP] && upkeep <= UPKEEP_WORKERS);
+    ASSERT(maintenance == dispatch->busy[MAINTENANCE] && maintenance <= MAINTENANCE_WORKERS);
 }

@@ -1,20 +1,20 @@
 /* Schedules archived's worker threads over the buckets that the node leads. Each bucket has a
  * shipper (shipper.h), and a mailbox for *news*: what the main thread's last poll of the node
- * (rounds.h) has found about the bucket.
+ * (cycles.h) has found about the bucket.
  *
- * Urgent work and upkeep (plan.h) each have their own share of the workers. A shipper changes its
- * term only while none of its steps runs.
+ * Urgent work and maintenance (plan.h) each have their own share of the workers. A shipper changes
+ * its term only while none of its steps runs.
  *
  * The module is pure. Where there are threads, the caller holds one lock around each call. */
 #pragma once
 
 #include "archived/core/shipper.h"
 
-#define URGENT_WORKERS   4U
-#define UPKEEP_WORKERS   3U
-#define DISPATCH_WORKERS (URGENT_WORKERS + UPKEEP_WORKERS)
+#define URGENT_WORKERS      4U
+#define MAINTENANCE_WORKERS 3U
+#define DISPATCH_WORKERS    (URGENT_WORKERS + MAINTENANCE_WORKERS)
 
-enum slot_use { SLOT_FREE, SLOT_URGENT, SLOT_UPKEEP };
+enum slot_use { SLOT_FREE, SLOT_URGENT, SLOT_MAINTENANCE };
 
 /* A slot holds one running step of a bucket. */
 struct step_slot {
@@ -30,7 +30,7 @@ struct dispatch_bucket {
     /* the shipper's term and generation; UINT64_MAX if it has no term */
     uint64_t read_term, read_generation;
     struct step_slot slots[PLAN_SLOTS];
-    int64_t ready_ms[2]; /* when the next step of upkeep, and the next urgent one, may begin */
+    int64_t ready_ms[2]; /* when the next step of maintenance, and the next urgent one, may begin */
     struct shipper_report report;
 };
 
@@ -38,7 +38,7 @@ struct dispatch {
     struct dispatch_bucket *buckets; /* indexed by bucket */
     uint32_t count;
     int64_t slow_ms; /* A step that takes this long lets a further one of its bucket begin. */
-    /* Each array has an element for upkeep, and one for urgent work. */
+    /* Each array has an element for maintenance, and one for urgent work. */
     uint32_t last[2]; /* the bucket that was taken last */
     unsigned busy[2]; /* how many workers are busy */
 };

@@ -4,7 +4,7 @@
  *
  * Let E, plan->log.erased_idx, be the entry up to which all replicas have compacted.
  *
- * 1. upkeep.c replaces each object that has content which the entries up to E erase.
+ * 1. maintenance.c replaces each object that has content which the entries up to E erase.
  * 2. The planner lists the objects. That listing must begin after E was known, and after all
  *    uploads without a reply have ended: those of this leader, and those of earlier ones.
  * 3. It checks that the storage keeps no other generation, and whether it keeps old versions.

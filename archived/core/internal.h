@@ -28,11 +28,11 @@ uint64_t ownership_end(const struct plan *plan);
 uint64_t ownership_continue_from(const struct plan *plan, uint64_t idx);
 enum archive_state ownership_state(const struct plan *plan);
 
-/* --- upkeep.c: fewer and smaller objects --- */
-bool upkeep_delete_step(struct plan *plan, struct step *step);
-bool upkeep_rewrite_step(struct plan *plan, struct step *step);
+/* --- maintenance.c: fewer and smaller objects --- */
+bool maintenance_delete_step(struct plan *plan, struct step *step);
+bool maintenance_rewrite_step(struct plan *plan, struct step *step);
 /* Returns the entry after which no intact object of higher rank has this object's entries. */
-uint64_t upkeep_uncovered_from(const struct listing *listing, const struct listed *object);
+uint64_t maintenance_uncovered_from(const struct listing *listing, const struct listed *object);
 
 /* --- scrub.c: reading objects back --- */
 /* Returns the pause after a read of `bytes`, for a reader with `eighths` of a bucket's budget. */

@@ -6,7 +6,7 @@
  * 2. Ship the entries after the archive's end, up to the current cut.
  * 3. Fill a gap, or replace a damaged object (repair.c), from the log.
  * 4. List again, or read an object back (scrub.c), if that is due. Reads take turns with the rest.
- * 5. Delete, compare, merge and replace objects (upkeep.c).
+ * 5. Delete, compare, merge and replace objects (maintenance.c).
  * 6. Prove erasures (erasure.c).
  *
  * The first three are urgent. What fails or still runs is skipped (work.c).
@@ -17,7 +17,7 @@
  * 3. An object has a position only if it ends exactly at that cut. */
 #include "archived/core/internal.h"
 
-static void choose_upkeep(struct plan *plan, struct step *step);
+static void choose_maintenance(struct plan *plan, struct step *step);
 static bool ship_step(struct plan *plan, struct step *step);
 static bool fill_step(struct plan *plan, struct step *step);
 static bool list_step(struct plan *plan, struct step *step);
@@ -102,18 +102,18 @@ struct step plan_next(struct plan *plan, unsigned slot, bool is_urgent, int64_t 
     if (is_urgent)
         (void)work_step(plan, &step, WORK_FILL, fill_step);
     else
-        choose_upkeep(plan, &step);
+        choose_maintenance(plan, &step);
     return step;
 }
 
-/* Chooses the next upkeep by priority. The scrub goes last after it has had a turn: with many
+/* Chooses the next maintenance by priority. The scrub goes last after it has had a turn: with many
  * buckets or a slow storage, a read would be due whenever a worker comes by. */
-static void choose_upkeep(struct plan *plan, struct step *step)
+static void choose_maintenance(struct plan *plan, struct step *step)
 {
     const bool scrub_yields = plan->scrub.had_last_turn;
     (void)((!scrub_yields && work_step(plan, step, WORK_SCRUB, scrub_step)) ||
-           work_step(plan, step, WORK_DELETE, upkeep_delete_step) ||
-           work_step(plan, step, WORK_REWRITE, upkeep_rewrite_step) ||
+           work_step(plan, step, WORK_DELETE, maintenance_delete_step) ||
+           work_step(plan, step, WORK_REWRITE, maintenance_rewrite_step) ||
            work_step(plan, step, WORK_PROVE, erasure_step) ||
            work_step(plan, step, WORK_UNMARK, erasure_unmark_step) ||
            (scrub_yields && work_step(plan, step, WORK_SCRUB, scrub_step)));

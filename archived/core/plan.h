@@ -1,7 +1,8 @@
 /* The planner makes one bucket's archived objects agree with the log of the bucket's leader. It
- * uploads new entries (*shipping*), and lost ones again; both are *urgent*. The rest is *upkeep*:
- * it merges and deletes objects, reads them back (the *scrub*), and proves that erased content has
- * left the archive. docs/internals/archive-format.md gives the reasons for the rules.
+ * uploads new entries (*shipping*), and lost ones again; both are *urgent*. The rest is
+ * *maintenance*: it merges and deletes objects, reads them back (the *scrub*), and proves that
+ * erased content has left the archive. docs/internals/archive-format.md gives the reasons for the
+ * rules.
  *
  * The planner is pure. The caller takes a step from plan_next, carries it out, and reports through
  * plan_on_*. Nothing is written or deleted until each listed object is *judged*: its hash chain
@@ -181,7 +182,7 @@ struct scrub {
     int64_t scrubbed_ms; /* when the last complete pass began, or 0 */
     enum suspicion suspicion;
     struct object_name suspect;
-    bool had_last_turn; /* The other upkeep goes first now. */
+    bool had_last_turn; /* The other maintenance goes first now. */
 };
 
 /* Damage that was found. For a gap, `object` has only `after` and `last`. */
@@ -251,8 +252,8 @@ void plan_on_cut(struct plan *plan, const struct cut *cut);
 /* Ends the backoff of urgent work by this time. */
 void plan_retry_by(struct plan *plan, int64_t at_ms);
 
-/* Begins the next urgent step, or the next one of upkeep, in a slot that is free. Unless it is a
- * STEP_WAIT, its results follow, and then plan_on_ended. */
+/* Begins the next urgent step, or the next one of maintenance, in a slot that is free. Unless it is
+ * a STEP_WAIT, its results follow, and then plan_on_ended. */
 struct step plan_next(struct plan *plan, unsigned slot, bool is_urgent, int64_t now_ms);
 /* Takes over the listing, which must be sorted. */
 void plan_on_listed(struct plan *plan, const struct step *step, struct listing *listing,

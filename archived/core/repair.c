@@ -7,7 +7,7 @@
  *
  * An object that is listed, but that a restore can't use, is damaged. The listing tells that of
  * objects in a cold storage class, and scrub.c of the others. Its entries are uploaded as an object
- * of higher rank, which covers it, and upkeep.c then deletes it.
+ * of higher rank, which covers it, and maintenance.c then deletes it.
  *
  * Invariants:
  * 1. A damaged object counts for nothing: not for the cut at which a restore can end, and not as
@@ -72,7 +72,7 @@ void repair_on_listed(struct plan *plan, int64_t now_ms)
 /* A missing object that higher ones cover is no loss: its deletion may have lost its reply. */
 void repair_on_verdict(struct plan *plan, struct listed *object, enum damage damage, int64_t now_ms)
 {
-    const bool is_needed = upkeep_uncovered_from(&plan->listing, object) < object->name.last ||
+    const bool is_needed = maintenance_uncovered_from(&plan->listing, object) < object->name.last ||
                            object == listing_latest_cut(&plan->listing, UINT64_MAX);
     if (damage != DAMAGE_NONE && damage != object->damage &&
         (damage != DAMAGE_MISSING || is_needed))
@@ -95,7 +95,7 @@ static uint64_t highest_cold_number(const struct listing *listing, uint64_t idx)
     return number;
 }
 
-/* An empty object needs no repair: the next round of shipping finds its cut missing, and ships it
+/* An empty object needs no repair: the next cycle of shipping finds its cut missing, and ships it
  * again. */
 bool repair_step(struct plan *plan, struct step *step)
 {
@@ -104,7 +104,7 @@ bool repair_step(struct plan *plan, struct step *step)
         const struct listed *object = listing_at(listing, i);
         if (object->damage == DAMAGE_NONE || object->owner != OWNER_THIS_LOG)
             continue;
-        const uint64_t after = upkeep_uncovered_from(listing, object);
+        const uint64_t after = maintenance_uncovered_from(listing, object);
         if (after >= object->name.last)
             continue;
         if (object->damage == DAMAGE_COLD &&

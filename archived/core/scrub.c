@@ -155,7 +155,7 @@ void plan_on_fetched(struct plan *plan, const struct step *step, enum damage dam
     if (object == NULL)
         return;
     if (damage == DAMAGE_MISSING && object->damage != DAMAGE_MISSING &&
-        upkeep_uncovered_from(&plan->listing, object) < object->name.last)
+        maintenance_uncovered_from(&plan->listing, object) < object->name.last)
         plan->list_at_ms = now_ms; /* others may be missing too */
     /* A former leader may have merged it, which only a later listing shows. */
     if (damage == DAMAGE_MISSING && plan->listed_from_ms < plan->in_flight_until_ms) {

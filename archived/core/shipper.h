@@ -16,7 +16,7 @@ struct shipper_config {
     struct scrub_config scrub; /* A pass_ms of 0 means the default. */
 };
 
-/* A round's findings (rounds.h) about a bucket that the node leads. */
+/* A cycle's findings (cycles.h) about a bucket that the node leads. */
 struct bucket_news {
     uint64_t generation, format;
     struct rec_archive_point point;

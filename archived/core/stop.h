@@ -5,7 +5,7 @@
  * *target*, and waits until all leaders report it. If no cut is possible, as without a quorum, it
  * waits only for the entries of the buckets that it leads.
  *
- * The module is pure. The rounds (rounds.h) feed it, and the supervisor limits its time. */
+ * The module is pure. cycles.c feeds it, and the supervisor limits its time. */
 #pragma once
 
 #include "proto/archive.h"
@@ -13,7 +13,7 @@
 enum stop_phase {
     STOP_NOT_ASKED,
     STOP_LOOKING,  /* The state of the cluster isn't known yet. */
-    STOP_CUTTING,  /* The next round takes a cut, whose position becomes the target. */
+    STOP_CUTTING,  /* The next cycle takes a cut, whose position becomes the target. */
     STOP_SHIPPING, /* waiting until the archive has the target */
     STOP_OVER,
 };
@@ -25,7 +25,7 @@ struct stop {
     struct rec_archive_stop status; /* reported to the supervisor and the other nodes */
 };
 
-/* The findings of a round. */
+/* The findings of a cycle. */
 struct stop_facts {
     const struct msg_cluster_reply *cluster; /* NULL if netd didn't answer */
     uint32_t bucket_count;

@@ -1,8 +1,8 @@
-/* Carries out the main thread's actions (archived/core/rounds.h). Its reports carry what the other
+/* Carries out the main thread's actions (archived/core/cycles.h). Its reports carry what the other
  * threads have found: the workers that upload, the peer reader that checks another node's object,
  * the recorder of the cluster's members, and the lookout for other generations.
  *
- * The workers use the dispatch too, so each call of the rounds is made under their lock, and no
+ * The workers use the dispatch too, so each call of the cycles is made under their lock, and no
  * request is.
  *
  * The process exits when a stop is complete, or the supervisor is lost. It asks for a restart if
@@ -17,7 +17,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "archived/core/rounds.h"
+#include "archived/core/cycles.h"
 #include "archived/ship/key_files.h"
 #include "archived/ship/lookout.h"
 #include "archived/ship/peer_reader.h"
@@ -44,7 +44,7 @@ struct daemon {
     struct lookout *lookout;
     struct buf members; /* the archive_members that an empty node has found */
     int wake_fd, signal_fd;
-    struct rounds rounds;
+    struct cycles cycles;
     bool can_ship;                  /* The key is read, and any predecessor is named. */
     char error[STORAGE_ERROR_SIZE]; /* the last error of this thread */
     bool is_key_chosen;             /* see key_files_choose */
@@ -70,8 +70,8 @@ struct key_choice {
     enum err err;
 };
 
-static void carry_out(struct daemon *daemon, enum round_action action);
-static void begin_round(struct daemon *daemon);
+static void carry_out(struct daemon *daemon, enum cycle_action action);
+static void begin_cycle(struct daemon *daemon);
 static bool choose_key(struct daemon *daemon);
 static bool name_predecessor(struct daemon *daemon);
 static void tell_recorder(struct daemon *daemon, struct span members);
@@ -123,20 +123,20 @@ int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t st
     daemon.peer_reader = peer_reader_new(access);
     daemon.recorder = recorder_new(access);
     daemon.lookout = lookout_new(access, log, daemon.wake_fd);
-    const struct rounds_config rounds_config = {.bucket_count = config->bucket.count,
+    const struct cycles_config cycles_config = {.bucket_count = config->bucket.count,
                                                 .interval_ms = config->archive.interval_ms,
                                                 .election_timeout_ms =
                                                     config->replication.election_timeout_ms,
                                                 .is_staged = plan != NULL};
-    rounds_init(&daemon.rounds, &rounds_config, workers_lock(daemon.workers), now_ms());
+    cycles_init(&daemon.cycles, &cycles_config, workers_lock(daemon.workers), now_ms());
     for (;;) {
-        const enum round_action action = rounds_next(&daemon.rounds, now_ms());
+        const enum cycle_action action = cycles_next(&daemon.cycles, now_ms());
         workers_unlock(daemon.workers);
-        if (action == ROUND_EXIT) {
+        if (action == CYCLE_EXIT) {
             (void)report(&daemon, false);
             return EXIT_SUCCESS;
         }
-        if (action == ROUND_BEGIN && daemon.rounds.stop.phase == STOP_NOT_ASKED) {
+        if (action == CYCLE_BEGIN && daemon.cycles.stop.phase == STOP_NOT_ASKED) {
             const uint64_t stamp_now = daemon_stamp(config);
             if (stamp_now != stamp && stamp_now != 0)
                 return CHILD_EXIT_AGAIN;
@@ -147,59 +147,59 @@ int daemon_run(struct access *access, const struct uuid *cluster_id, uint64_t st
 }
 
 /* Takes the lock, which the caller releases. */
-static struct rounds *lock_rounds(struct daemon *daemon)
+static struct cycles *lock_cycles(struct daemon *daemon)
 {
     workers_lock(daemon->workers);
-    return &daemon->rounds;
+    return &daemon->cycles;
 }
 
-static void carry_out(struct daemon *daemon, enum round_action action)
+static void carry_out(struct daemon *daemon, enum cycle_action action)
 {
     struct msg answer;
     bool is_answered;
     switch (action) {
-    case ROUND_BEGIN:
-        begin_round(daemon);
+    case CYCLE_BEGIN:
+        begin_cycle(daemon);
         return;
-    case ROUND_PROBE_PREFIX:
+    case CYCLE_PROBE_PREFIX:
         probe_prefix(daemon);
         return;
-    case ROUND_WAIT:
-        wait_until(daemon, daemon->rounds.due_ms);
+    case CYCLE_WAIT:
+        wait_until(daemon, daemon->cycles.due_ms);
         return;
-    case ROUND_ASK_FIRST_POINTS:
-    case ROUND_ASK_SECOND_POINTS:
+    case CYCLE_ASK_FIRST_POINTS:
+    case CYCLE_ASK_SECOND_POINTS:
         answer = report(daemon, true);
         if (daemon->is_key_chosen)
             peer_reader_on_reply(daemon->peer_reader, &answer.u.archive_reply);
         tell_recorder(daemon, answer.u.archive_reply.members);
         lookout_on_reply(daemon->lookout, &answer.u.archive_reply);
         turn_lookout(daemon);
-        rounds_on_points(lock_rounds(daemon), &answer.u.archive_reply, now_ms());
+        cycles_on_points(lock_cycles(daemon), &answer.u.archive_reply, now_ms());
         break;
-    case ROUND_ASK_POSITION:
+    case CYCLE_ASK_POSITION:
         is_answered = ask(daemon, TAG_position_req, &answer);
-        rounds_on_position(lock_rounds(daemon), is_answered ? &answer.u.position_reply : NULL,
+        cycles_on_position(lock_cycles(daemon), is_answered ? &answer.u.position_reply : NULL,
                            now_ms());
         break;
-    case ROUND_ASK_CLUSTER:
+    case CYCLE_ASK_CLUSTER:
         is_answered = ask(daemon, TAG_cluster_req, &answer);
-        rounds_on_cluster(lock_rounds(daemon), is_answered ? &answer.u.cluster_reply : NULL,
+        cycles_on_cluster(lock_cycles(daemon), is_answered ? &answer.u.cluster_reply : NULL,
                           now_ms());
         break;
-    case ROUND_EXIT:
+    case CYCLE_EXIT:
         return;
     }
     workers_unlock(daemon->workers);
 }
 
-/* Loads the keys and credentials. If that fails in a later round, those that were read before still
+/* Loads the keys and credentials. If that fails in a later cycle, those that were read before still
  * serve. */
-static void begin_round(struct daemon *daemon)
+static void begin_cycle(struct daemon *daemon)
 {
     struct buf error = {0};
     const bool is_loaded = access_load(daemon->access, &error);
-    if (!is_loaded || !daemon->rounds.is_waiting)
+    if (!is_loaded || !daemon->cycles.is_waiting)
         (void)snprintf(daemon->error, sizeof daemon->error, "%.*s", (int)error.len,
                        error.len > 0 ? (char *)error.ptr : "");
     buf_release(&error);
@@ -215,7 +215,7 @@ static void begin_round(struct daemon *daemon)
             log_warn(daemon->log, "archive.key_misread", "help=\"%s\"", advice);
         daemon->key_advice = advice;
     }
-    rounds_on_begun(lock_rounds(daemon), daemon->can_ship, now_ms());
+    cycles_on_begun(lock_cycles(daemon), daemon->can_ship, now_ms());
     workers_unlock(daemon->workers);
 }
 
@@ -264,7 +264,7 @@ static void tell_recorder(struct daemon *daemon, struct span members)
 static void turn_lookout(struct daemon *daemon)
 {
     struct buf ignored = {0};
-    if (daemon->can_ship && daemon->plan == NULL && daemon->rounds.stop.phase == STOP_NOT_ASKED)
+    if (daemon->can_ship && daemon->plan == NULL && daemon->cycles.stop.phase == STOP_NOT_ASKED)
         lookout_turn(daemon->lookout, collect_reports(daemon, &ignored).stored_bytes);
     buf_release(&ignored);
 }
@@ -322,7 +322,7 @@ static void probe_prefix(struct daemon *daemon)
     daemon->members.len = 0;
     members_pack(&probe.folder.merged, &daemon->members);
     members_folder_release(&probe.folder);
-    rounds_on_prefix(lock_rounds(daemon), probe.prefix, now_ms());
+    cycles_on_prefix(lock_cycles(daemon), probe.prefix, now_ms());
     workers_unlock(daemon->workers);
     (void)report(daemon, false);
 }
@@ -339,7 +339,7 @@ static void wait_until(struct daemon *daemon, int64_t until_ms)
         until_ms = daemon->report_at_ms;
     (void)poll(fds, may_report ? 2 : 1, until_ms > from_ms ? (int)(until_ms - from_ms) : 0);
     if (fds[0].revents != 0 && read(daemon->signal_fd, &signal, sizeof signal) > 0) {
-        rounds_on_wake(lock_rounds(daemon), now_ms());
+        cycles_on_wake(lock_cycles(daemon), now_ms());
         workers_unlock(daemon->workers);
     } else if (fds[1].revents != 0 && eventfd_read(daemon->wake_fd, &wakes) == 0) {
         (void)report(daemon, false);
@@ -436,15 +436,15 @@ static struct msg report(struct daemon *daemon, bool wants_points)
     access_print_stats(daemon->access, &stats);
     buf_printf(&stats, "stored_bytes %" PRIu64 "\n", sum.stored_bytes);
     struct buf stop = {0};
-    if (daemon->rounds.stop.phase != STOP_NOT_ASKED)
-        rec_pack_archive_stop(&stop, &daemon->rounds.stop.status);
+    if (daemon->cycles.stop.phase != STOP_NOT_ASKED)
+        rec_pack_archive_stop(&stop, &daemon->cycles.stop.status);
     const struct msg request = {
         .tag = TAG_archive_req,
         .u.archive_req = {.wants_points = wants_points,
                           .buckets = buf_span(&buckets),
                           .error = span_str(error),
-                          .prefix = daemon->rounds.prefix,
-                          .are_positions_off = daemon->rounds.are_positions_off,
+                          .prefix = daemon->cycles.prefix,
+                          .are_positions_off = daemon->cycles.are_positions_off,
                           .stats = buf_span(&stats),
                           .checks = buf_span(&checks),
                           .stop = buf_span(&stop),

@@ -1,6 +1,6 @@
 /* The main thread of a supervised archived. It carries out the actions of
- * archived/core/rounds.h. It asks only the supervisor, and reports to it.
- * SIGURG, which must be blocked, asks for a round at once. */
+ * archived/core/cycles.h. It asks only the supervisor, and reports to it.
+ * SIGURG, which must be blocked, asks for a cycle at once. */
 #pragma once
 
 #include "archived/storage/access.h"

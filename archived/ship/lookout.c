@@ -6,7 +6,7 @@
  *
  * The archive is listed every minute. A restore needs a pause in the uploads, so it is also listed
  * when they resume after one. Each listing has a thread of its own, so that a slow storage holds up
- * no round. A failed listing keeps the earlier findings. */
+ * no cycle. A failed listing keeps the earlier findings. */
 #include "archived/ship/lookout.h"
 
 #include <stdatomic.h>

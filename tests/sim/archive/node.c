@@ -1,8 +1,8 @@
 /* Runs one node's archived, the process that uploads the log to object storage, in the archive's
- * simulator. Its real state machine (archived/core/rounds.c) names one request at a time, and this
+ * simulator. Its real state machine (archived/core/cycles.c) names one request at a time, and this
  * file replies in place of the node's supervisor. worker.c makes the uploads, and oracle.c judges.
  *
- * A *round* finds a *cut*, a position in the global order at which a restore can end. It asks for
+ * A *cycle* finds a *cut*, a position in the global order at which a restore can end. It asks for
  * the leader's *point* (its term and commit index), the store's position, the point again, and how
  * far each replica has compacted (its `edition`). During the faults, replies are stale or missing.
  *
@@ -11,7 +11,7 @@
  * of the store. PLANT and PLANTED turn on a deliberate mistake that the oracles must find. */
 #include "tests/sim/archive/world.h"
 
-static void carry_out(struct world *world, struct node *node, enum round_action action);
+static void carry_out(struct world *world, struct node *node, enum cycle_action action);
 static void answer_points(struct world *world, struct node *node);
 static void answer_cluster(struct world *world, struct node *node);
 
@@ -26,13 +26,13 @@ void node_lead(struct world *world, struct node *node)
     node_exit(node);
     node->runs = true;
     dispatch_init(&node->dispatch, 1, INTERVAL_MS);
-    struct rounds_config config = {.bucket_count = 1,
+    struct cycles_config config = {.bucket_count = 1,
                                    .interval_ms = INTERVAL_MS,
                                    .election_timeout_ms = ELECTION_MS,
                                    .is_staged = world->is_staged};
     PLANT(&config, world->planted);
-    rounds_init(&node->rounds, &config, &node->dispatch, world->now_ms);
-    node->rounds_ms = world->now_ms;
+    cycles_init(&node->cycles, &config, &node->dispatch, world->now_ms);
+    node->cycles_ms = world->now_ms;
 }
 
 /* Begins a graceful stop, which has STOP_MS to upload the rest. With `has_company`, the other nodes
@@ -42,8 +42,8 @@ void node_stop(struct world *world, struct node *node)
     node->stop_until_ms = world->now_ms + STOP_MS;
     node->stop_position = world->histories[0].position;
     node->has_company = draw(world, 2) == 0;
-    node->rounds_ms = world->now_ms;
-    rounds_on_wake(&node->rounds, world->now_ms);
+    node->cycles_ms = world->now_ms;
+    cycles_on_wake(&node->cycles, world->now_ms);
 }
 
 static void end_stop(struct world *world, struct node *node)
@@ -58,7 +58,7 @@ static void end_stop(struct world *world, struct node *node)
 /* Ends archived. The planner's list of objects stays, and stands for the real one's cache file. */
 void node_exit(struct node *node)
 {
-    rounds_release(&node->rounds);
+    cycles_release(&node->cycles);
     dispatch_release(&node->dispatch);
     for (unsigned i = 0; i < PLAN_SLOTS; i++) {
         listing_release(&node->workers[i].listing);
@@ -74,19 +74,19 @@ int64_t node_turn(struct world *world, struct node *node)
 {
     if (!node->runs)
         return INT64_MAX;
-    while (world->now_ms >= node->rounds_ms) {
+    while (world->now_ms >= node->cycles_ms) {
         if (node->stop_until_ms != 0 &&
-            (node->rounds.next == ROUND_EXIT || world->now_ms >= node->stop_until_ms)) {
+            (node->cycles.next == CYCLE_EXIT || world->now_ms >= node->stop_until_ms)) {
             end_stop(world, node);
             return world->now_ms;
         }
-        carry_out(world, node, rounds_next(&node->rounds, world->now_ms));
-        rounds_check_invariants(&node->rounds);
+        carry_out(world, node, cycles_next(&node->cycles, world->now_ms));
+        cycles_check_invariants(&node->cycles);
     }
     const int64_t worker_ms = worker_turn(world, node);
     if (!world->has_faults && node->leads_until_ms < world->now_ms - IN_FLIGHT_MS_MAX)
         node_exit(node); /* a long-deposed leader would only slow the simulation */
-    return earlier(node->rounds_ms, worker_ms);
+    return earlier(node->cycles_ms, worker_ms);
 }
 
 /* The log goes on between any two requests, and may be compacted before a cut is read. */
@@ -97,7 +97,7 @@ static void meddle(struct world *world, struct node *node)
         return;
     if (draw(world, node->stop_until_ms != 0 ? 50 : 2) == 0)
         log_append(world, history);
-    if (node->rounds.next == ROUND_BEGIN && world->has_deletions && node->stop_until_ms == 0 &&
+    if (node->cycles.next == CYCLE_BEGIN && world->has_deletions && node->stop_until_ms == 0 &&
         draw(world, 30) == 0) {
         log_append(world, history);
         log_compact(world, node);
@@ -106,31 +106,31 @@ static void meddle(struct world *world, struct node *node)
     }
 }
 
-static void carry_out(struct world *world, struct node *node, enum round_action action)
+static void carry_out(struct world *world, struct node *node, enum cycle_action action)
 {
-    struct rounds *rounds = &node->rounds;
+    struct cycles *cycles = &node->cycles;
     const struct msg_position_reply position = {.position =
                                                     world->histories[node->history].position};
     switch (action) {
-    case ROUND_BEGIN:
-        rounds_on_begun(rounds, true, world->now_ms);
+    case CYCLE_BEGIN:
+        cycles_on_begun(cycles, true, world->now_ms);
         return;
-    case ROUND_ASK_FIRST_POINTS:
-    case ROUND_ASK_SECOND_POINTS:
+    case CYCLE_ASK_FIRST_POINTS:
+    case CYCLE_ASK_SECOND_POINTS:
         answer_points(world, node);
         break;
-    case ROUND_ASK_POSITION:
-        rounds_on_position(rounds, world->has_faults && draw(world, 10) == 0 ? NULL : &position,
+    case CYCLE_ASK_POSITION:
+        cycles_on_position(cycles, world->has_faults && draw(world, 10) == 0 ? NULL : &position,
                            world->now_ms);
         break;
-    case ROUND_ASK_CLUSTER:
+    case CYCLE_ASK_CLUSTER:
         answer_cluster(world, node);
         break;
-    case ROUND_WAIT:
-        node->rounds_ms = rounds->due_ms;
+    case CYCLE_WAIT:
+        node->cycles_ms = cycles->due_ms;
         return;
-    case ROUND_PROBE_PREFIX:
-    case ROUND_EXIT:
+    case CYCLE_PROBE_PREFIX:
+    case CYCLE_EXIT:
         ASSERT(false);
     }
     meddle(world, node);
@@ -160,7 +160,7 @@ static void answer_points(struct world *world, struct node *node)
         told.idx = 0;
     if (world->now_ms < node->leads_until_ms)
         rec_pack_archive_point(&points, &told);
-    rounds_on_points(&node->rounds,
+    cycles_on_points(&node->cycles,
                      &(struct msg_archive_reply){.points = buf_span(&points),
                                                  .is_stopping = node->stop_until_ms != 0,
                                                  .last_position = history->position},
@@ -169,7 +169,7 @@ static void answer_points(struct world *world, struct node *node)
 }
 
 /* Packs the *note* that a node's archived gossips: how far it has uploaded, and how its stop goes.
- * The rounds read notes only during a stop. */
+ * The cycles read notes only during a stop. */
 static void pack_note(const struct world *world, const struct node *node, bool is_own,
                       struct buf *note)
 {
@@ -181,7 +181,7 @@ static void pack_note(const struct world *world, const struct node *node, bool i
     if (is_own)
         rec_pack_shipped_bucket(&buckets, &shipped);
     if (is_own || node->has_company)
-        rec_pack_archive_stop(&stop, &node->rounds.stop.status);
+        rec_pack_archive_stop(&stop, &node->cycles.stop.status);
     rec_pack_archive_note(note, &(struct rec_archive_note){.archives = true,
                                                            .buckets = buf_span(&buckets),
                                                            .stop = buf_span(&stop)});
@@ -212,7 +212,7 @@ static void answer_cluster(struct world *world, struct node *node)
     const struct msg_cluster_reply reply = {.node = (uint64_t)(node - world->nodes),
                                             .nodes = buf_span(&nodes),
                                             .replicas = buf_span(&replicas)};
-    rounds_on_cluster(&node->rounds, world->has_faults && draw(world, 20) == 0 ? NULL : &reply,
+    cycles_on_cluster(&node->cycles, world->has_faults && draw(world, 20) == 0 ? NULL : &reply,
                       world->now_ms);
     buf_release(&nodes);
     buf_release(&replicas);

@@ -186,7 +186,7 @@ void oracle_on_listed(struct world *world, uint64_t erased_idx)
 
 void oracle_on_stop(struct world *world, const struct node *node)
 {
-    const struct rec_archive_stop *stop = &node->rounds.stop.status;
+    const struct rec_archive_stop *stop = &node->cycles.stop.status;
     const struct history *history = &world->histories[0];
     struct listing listing = {0};
     world->was_stop_complete = archive_stop_is_complete(stop, history->position);
@@ -232,7 +232,7 @@ void oracle_beside_obstacle(struct world *world)
            "work that fails or is slow holds up merges or deletions");
     if (world->now_ms - world->obstacle_ms < 3 * IN_FLIGHT_MS_MAX)
         expect(world, report->error[0] != '\0',
-               "upkeep keeps failing, and the report doesn't say so");
+               "maintenance keeps failing, and the report doesn't say so");
 }
 
 void oracle_at_rest(struct world *world)

@@ -7,7 +7,7 @@
  * restore can end. Compaction *empties* an entry by removing its content. */
 #pragma once
 
-#include "archived/core/rounds.h"
+#include "archived/core/cycles.h"
 #include "proto/recovery_point.h"
 #include "tests/sim/planted/planted.h"
 
@@ -113,8 +113,8 @@ struct node {
     int64_t stop_until_ms;  /* the deadline of a graceful stop; 0: it isn't stopping */
     uint64_t stop_position; /* the store's position when the stop began */
     bool has_company;       /* the other nodes stop too */
-    struct rounds rounds;
-    int64_t rounds_ms;
+    struct cycles cycles;
+    int64_t cycles_ms;
     struct dispatch dispatch;
     bool has_shipper;
     struct bucket_shipper shipper;

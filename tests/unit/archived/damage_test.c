@@ -5,9 +5,9 @@
  *
  * The plan starts with an empty archive and a log of 100 entries. add(a, b) adds an object with the
  * entries in (a, b]; objects are numbered from 1. BEGIN asserts the planner's next step, urgent or
- * upkeep, and starts it: "write 5-9" uploads entries, "fetch #2" reads an object, and "wait 500" is
- * in ms. EXPECT only asserts it. An object's `position` names the consistent cut that it ends,
- * where a restore can stop, and its `level` counts its merges.
+ * maintenance, and starts it: "write 5-9" uploads entries, "fetch #2" reads an object, and "wait
+ * 500" is in ms. EXPECT only asserts it. An object's `position` names the consistent cut that it
+ * ends, where a restore can stop, and its `level` counts its merges.
  *
  * "idle" means no step until new facts come. early_listing begins a listing before its time, `list`
  * answers one with the known objects, and list_without omits one. status().idx is the entry up to
@@ -35,7 +35,7 @@ static void fetch(struct step step, enum damage found, uint64_t bytes)
 static void begin_pass(void)
 {
     plan.config.scrub = (struct scrub_config){INTERVAL_MS, 100000, 16000, 2};
-    list(BEGIN(UPKEEP, "list"));
+    list(BEGIN(MAINTENANCE, "list"));
 }
 
 /* A listing in pages may miss objects that are being merged. A loss at the end is left to the next
@@ -47,7 +47,7 @@ START_TEST(a_loss_counts_when_a_second_listing_shows_it)
     plan.current_ms = now_ms;
     list_without(early_listing(), is_at_end ? 3 : 2);
     ck_assert(status().idx == 12 && plan.finding.damage == DAMAGE_NONE);
-    list_without(BEGIN(UPKEEP, "list"), is_at_end ? 3 : 2);
+    list_without(BEGIN(MAINTENANCE, "list"), is_at_end ? 3 : 2);
     ck_assert(plan.finding.damage == DAMAGE_MISSING && plan.finding.is_gap &&
               !plan.finding.is_total);
     ck_assert_uint_eq(plan.finding.object.after, is_at_end ? 9 : 5);
@@ -113,21 +113,21 @@ START_TEST(a_pass_reads_each_object_once_within_its_budget)
     add(12, 15)->is_cold = true;
     const int64_t begun_ms = ++now_ms; /* the time chooses the first object */
     begin_pass();
-    ck_assert_int_eq(EXPECT(UPKEEP, "fetch #3").reader, READER_PROBE);
-    fetch(BEGIN(UPKEEP, "fetch #3"), DAMAGE_NONE, 90000);
-    fetch(BEGIN(UPKEEP, "fetch #2"), DAMAGE_NONE, 42000);
+    ck_assert_int_eq(EXPECT(MAINTENANCE, "fetch #3").reader, READER_PROBE);
+    fetch(BEGIN(MAINTENANCE, "fetch #3"), DAMAGE_NONE, 90000);
+    fetch(BEGIN(MAINTENANCE, "fetch #2"), DAMAGE_NONE, 42000);
     list(early_listing());
-    now_ms = EXPECT(UPKEEP, "wait 7000").until_ms;
+    now_ms = EXPECT(MAINTENANCE, "wait 7000").until_ms;
     ck_assert_int_eq(plan.scrub.scrubbed_ms, 0);
-    fetch(BEGIN(UPKEEP, "fetch #1"), DAMAGE_NONE, 100);
-    now_ms = EXPECT(UPKEEP, "wait 83000").until_ms;
-    fetch(BEGIN(UPKEEP, "fetch #3"), DAMAGE_NONE, 100);
+    fetch(BEGIN(MAINTENANCE, "fetch #1"), DAMAGE_NONE, 100);
+    now_ms = EXPECT(MAINTENANCE, "wait 83000").until_ms;
+    fetch(BEGIN(MAINTENANCE, "fetch #3"), DAMAGE_NONE, 100);
     list(early_listing());
-    now_ms = EXPECT(UPKEEP, "wait 10000").until_ms;
+    now_ms = EXPECT(MAINTENANCE, "wait 10000").until_ms;
     ck_assert_int_eq(plan.scrub.scrubbed_ms, begun_ms);
-    list(BEGIN(UPKEEP, "list"));
-    fetch(BEGIN(UPKEEP, "fetch #2"), DAMAGE_NONE, 100);
-    EXPECT(UPKEEP, "wait 5000");
+    list(BEGIN(MAINTENANCE, "list"));
+    fetch(BEGIN(MAINTENANCE, "fetch #2"), DAMAGE_NONE, 100);
+    EXPECT(MAINTENANCE, "wait 5000");
 }
 END_TEST
 
@@ -135,10 +135,10 @@ START_TEST(the_probe_reads_the_newest_object_that_is_older_than_the_last_probe)
 {
     begin_pass();
     add_three();
-    fetch(BEGIN(UPKEEP, "fetch #3"), DAMAGE_NONE, 100);
+    fetch(BEGIN(MAINTENANCE, "fetch #3"), DAMAGE_NONE, 100);
     add(12, 15);
-    now_ms = EXPECT(UPKEEP, "wait 60000").until_ms;
-    EXPECT(UPKEEP, "fetch #3");
+    now_ms = EXPECT(MAINTENANCE, "wait 60000").until_ms;
+    EXPECT(MAINTENANCE, "fetch #3");
     ck_assert_int_eq(plan.finding.damage, DAMAGE_NONE);
 }
 END_TEST
@@ -149,13 +149,13 @@ START_TEST(reads_that_are_always_due_take_turns_with_deletions)
     add(4, 9);
     add(0, 9);
     begin_pass();
-    fetch(BEGIN(UPKEEP, "fetch #3"), DAMAGE_NONE, 100);
+    fetch(BEGIN(MAINTENANCE, "fetch #3"), DAMAGE_NONE, 100);
     plan.scrub.due_ms[READER_PROBE] = now_ms;
-    delete_object(BEGIN(UPKEEP, "delete #1"));
-    fetch(BEGIN(UPKEEP, "fetch #3"), DAMAGE_NONE, 100);
+    delete_object(BEGIN(MAINTENANCE, "delete #1"));
+    fetch(BEGIN(MAINTENANCE, "fetch #3"), DAMAGE_NONE, 100);
     plan.scrub.due_ms[READER_PROBE] = now_ms;
-    delete_object(BEGIN(UPKEEP, "delete #2"));
-    EXPECT(UPKEEP, "fetch #3");
+    delete_object(BEGIN(MAINTENANCE, "delete #2"));
+    EXPECT(MAINTENANCE, "fetch #3");
 }
 END_TEST
 
@@ -165,14 +165,14 @@ START_TEST(a_damaged_object_is_replaced_and_then_deleted)
     add(0, 5);
     plan.in_flight_until_ms = now_ms;
     begin_pass();
-    fetch(BEGIN(UPKEEP, "fetch #1"), found, 100);
+    fetch(BEGIN(MAINTENANCE, "fetch #1"), found, 100);
     ck_assert(plan.finding.damage == found && plan.finding.object.number == 1);
     ck_assert(status().is_damaged && status().idx == 0 && status().newest == NULL);
     if (found == DAMAGE_MISSING)
-        list(BEGIN(UPKEEP, "list"));
+        list(BEGIN(MAINTENANCE, "list"));
     store(BEGIN(URGENT, "write 0-5"));
     EXPECT(URGENT, "idle");
-    EXPECT(UPKEEP, "delete #1");
+    EXPECT(MAINTENANCE, "delete #1");
 }
 END_TEST
 
@@ -183,11 +183,11 @@ START_TEST(a_covered_object_is_missed_only_for_its_cut)
     add(0, 5)->name.position = has_cut ? 80 : 0;
     add(0, 9);
     begin_pass();
-    fetch(BEGIN(UPKEEP, "fetch #2"), DAMAGE_NONE, 100);
-    EXPECT(UPKEEP, has_cut ? "write 5-5" : "delete #1");
-    fetch(BEGIN(UPKEEP, "fetch #1"), DAMAGE_MISSING, 0);
+    fetch(BEGIN(MAINTENANCE, "fetch #2"), DAMAGE_NONE, 100);
+    EXPECT(MAINTENANCE, has_cut ? "write 5-5" : "delete #1");
+    fetch(BEGIN(MAINTENANCE, "fetch #1"), DAMAGE_MISSING, 0);
     ck_assert_int_eq(plan.finding.damage, has_cut ? DAMAGE_MISSING : DAMAGE_NONE);
-    EXPECT(UPKEEP, "delete #1");
+    EXPECT(MAINTENANCE, "delete #1");
 }
 END_TEST
 
@@ -198,11 +198,11 @@ START_TEST(an_object_that_a_former_leader_may_have_merged_is_not_missed)
     add(0, 9);
     plan.in_flight_until_ms = now_ms + 1;
     begin_pass();
-    fetch(BEGIN(UPKEEP, "fetch #2"), DAMAGE_NONE, 100);
-    EXPECT(UPKEEP, "write 5-5");
-    fetch(BEGIN(UPKEEP, "fetch #1"), DAMAGE_MISSING, 0);
+    fetch(BEGIN(MAINTENANCE, "fetch #2"), DAMAGE_NONE, 100);
+    EXPECT(MAINTENANCE, "write 5-5");
+    fetch(BEGIN(MAINTENANCE, "fetch #1"), DAMAGE_MISSING, 0);
     ck_assert(plan.finding.damage == DAMAGE_NONE && status().position == 80);
-    EXPECT(UPKEEP, "list");
+    EXPECT(MAINTENANCE, "list");
 }
 END_TEST
 
@@ -210,9 +210,9 @@ START_TEST(an_object_that_is_deleted_while_it_is_read_is_not_missed)
 {
     add(0, 5);
     begin_pass();
-    const struct step step = BEGIN(UPKEEP, "fetch #1");
+    const struct step step = BEGIN(MAINTENANCE, "fetch #1");
     add(0, 9);
-    delete_object(BEGIN(UPKEEP, "delete #1"));
+    delete_object(BEGIN(MAINTENANCE, "delete #1"));
     fetch(step, DAMAGE_MISSING, 0);
     ck_assert_int_eq(plan.finding.damage, DAMAGE_NONE);
 }
@@ -230,17 +230,17 @@ START_TEST(a_refused_object_is_damaged_only_if_another_one_can_be_read)
     const bool is_refused_again = _i == 1;
     add_three();
     begin_pass();
-    refuse(BEGIN(UPKEEP, "fetch #3"), ERR_AGAIN);
-    refuse(BEGIN(UPKEEP, "fetch #3"), ERR_IO);
-    refuse(BEGIN(UPKEEP, "fetch #2"), ERR_IO);
-    fetch(BEGIN(UPKEEP, "fetch #2"), DAMAGE_NONE, 100);
+    refuse(BEGIN(MAINTENANCE, "fetch #3"), ERR_AGAIN);
+    refuse(BEGIN(MAINTENANCE, "fetch #3"), ERR_IO);
+    refuse(BEGIN(MAINTENANCE, "fetch #2"), ERR_IO);
+    fetch(BEGIN(MAINTENANCE, "fetch #2"), DAMAGE_NONE, 100);
     ck_assert_int_eq(plan.finding.damage, DAMAGE_NONE);
     if (is_refused_again)
-        refuse(BEGIN(UPKEEP, "fetch #3"), ERR_IO);
+        refuse(BEGIN(MAINTENANCE, "fetch #3"), ERR_IO);
     else
-        fetch(BEGIN(UPKEEP, "fetch #3"), DAMAGE_NONE, 100);
+        fetch(BEGIN(MAINTENANCE, "fetch #3"), DAMAGE_NONE, 100);
     ck_assert_int_eq(plan.finding.damage, is_refused_again ? DAMAGE_UNREADABLE : DAMAGE_NONE);
-    ck_assert_int_eq(EXPECT(UPKEEP, is_refused_again ? "fetch #2" : "fetch #3").reader,
+    ck_assert_int_eq(EXPECT(MAINTENANCE, is_refused_again ? "fetch #2" : "fetch #3").reader,
                      READER_PROBE);
 }
 END_TEST
@@ -250,13 +250,13 @@ START_TEST(a_refusal_of_the_only_object_proves_nothing_and_is_forgotten_with_it)
     add(0, 5);
     begin_pass();
     for (unsigned i = 0; i < 3; i++)
-        refuse(BEGIN(UPKEEP, "fetch #1"), ERR_IO);
+        refuse(BEGIN(MAINTENANCE, "fetch #1"), ERR_IO);
     ck_assert_int_eq(plan.finding.damage, DAMAGE_NONE);
     add(0, 9);
     add(9, 12);
     plan_on_deleted(&plan, &(struct step){.object = object(1)->name});
-    refuse(BEGIN(UPKEEP, "fetch #3"), ERR_IO);
-    EXPECT(UPKEEP, "fetch #2");
+    refuse(BEGIN(MAINTENANCE, "fetch #3"), ERR_IO);
+    EXPECT(MAINTENANCE, "fetch #2");
 }
 END_TEST
 
@@ -264,10 +264,10 @@ START_TEST(a_pass_goes_through_the_objects_in_order)
 {
     add_three();
     begin_pass();
-    fetch(BEGIN(UPKEEP, "fetch #3"), DAMAGE_NONE, 100);
-    fetch(BEGIN(UPKEEP, "fetch #1"), DAMAGE_NONE, 100);
+    fetch(BEGIN(MAINTENANCE, "fetch #3"), DAMAGE_NONE, 100);
+    fetch(BEGIN(MAINTENANCE, "fetch #1"), DAMAGE_NONE, 100);
     now_ms += INTERVAL_MS;
-    EXPECT(UPKEEP, "fetch #2");
+    EXPECT(MAINTENANCE, "fetch #2");
 }
 END_TEST
 

@@ -4,14 +4,14 @@
  * Each bucket has a mailbox for *news*: the leader's term and committed index, the store's
  * generation (its folder in the archive), and perhaps a consistent cut, the entry up to which to
  * upload. A worker takes a task, which is one step of one bucket, and is either urgent (uploading
- * entries) or upkeep. Each class has its own workers. A bucket runs one step at a time, unless that
- * step has taken SLOW_MS; it has three slots for steps. News expires after NEWS_MS_MAX, which is
- * also the longest wait of an idle worker.
+ * entries) or maintenance. Each class has its own workers. A bucket runs one step at a time, unless
+ * that step has taken SLOW_MS; it has three slots for steps. News expires after NEWS_MS_MAX, which
+ * is also the longest wait of an idle worker.
  *
- * There are 4 urgent workers and 3 for upkeep. Each class goes round the buckets, and begins after
- * bucket 0. `take` asserts a task's class and mail. MAIL_RELEASE means that the node no longer
- * leads. MAIL_PASS means that the worker must take no step, because steps of an ended term or
- * generation still run. */
+ * There are 4 urgent workers and 3 for maintenance. Each class goes cycle the buckets, and begins
+ * after bucket 0. `take` asserts a task's class and mail. MAIL_RELEASE means that the node no
+ * longer leads. MAIL_PASS means that the worker must take no step, because steps of an ended term
+ * or generation still run. */
 #include "archived/core/dispatch.h"
 
 #include "tests/unit/run.h"
@@ -102,7 +102,7 @@ START_TEST(a_bucket_waits_until_its_time_or_for_news_or_a_step)
 }
 END_TEST
 
-START_TEST(upkeep_that_hangs_leaves_a_slot_for_new_entries)
+START_TEST(maintenance_that_hangs_leaves_a_slot_for_new_entries)
 {
     struct bench bench = begin();
     tell(&bench, 0, 1, 0);
@@ -212,7 +212,7 @@ int main(void)
     TCase *tcase = tcase_create("archive_dispatch");
     tcase_add_test(tcase, buckets_take_turns_and_each_class_has_its_workers);
     tcase_add_test(tcase, a_bucket_waits_until_its_time_or_for_news_or_a_step);
-    tcase_add_test(tcase, upkeep_that_hangs_leaves_a_slot_for_new_entries);
+    tcase_add_test(tcase, maintenance_that_hangs_leaves_a_slot_for_new_entries);
     tcase_add_loop_test(tcase, a_term_ends_only_when_its_steps_have, 0, 3);
     tcase_add_test(tcase, an_unread_cut_outlasts_later_news_of_its_term);
     tcase_add_test(tcase, only_a_leader_with_recent_news_may_upload);

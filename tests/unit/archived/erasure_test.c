@@ -28,7 +28,7 @@
 
 static void check_retention(enum archive_wait kept)
 {
-    const struct step step = BEGIN(UPKEEP, "check retention");
+    const struct step step = BEGIN(MAINTENANCE, "check retention");
     plan_on_retention_checked(&plan, kept, now_ms);
     end(step, ERR_OK);
 }
@@ -54,7 +54,7 @@ static void add_marker(uint64_t erased_idx, int64_t stored_ms)
 static void begin_proof(uint64_t erased_idx, enum archive_wait kept)
 {
     tell_erased(erased_idx);
-    list(BEGIN(UPKEEP, "list"));
+    list(BEGIN(MAINTENANCE, "list"));
     check_retention(kept);
 }
 
@@ -82,18 +82,18 @@ START_TEST(a_marker_needs_a_listing_that_began_after_the_erasure)
     add(0, 5);
     const struct step early = early_listing();
     tell_erased(40);
-    EXPECT(UPKEEP, "idle");
+    EXPECT(MAINTENANCE, "idle");
     list(early);
     tell_erased(0); /* a replica is unreachable */
-    const struct step step = BEGIN(UPKEEP, "list");
+    const struct step step = BEGIN(MAINTENANCE, "list");
     now_ms += 700;
     list(step);
     check_retention(ARCHIVE_WAIT_NONE);
     ASSERT_STATUS(0, ARCHIVE_WAIT_CHECK);
-    ck_assert_uint_eq(EXPECT(UPKEEP, "mark 40").marker.listed_ms, 700);
-    mark(BEGIN(UPKEEP, "mark 40"));
+    ck_assert_uint_eq(EXPECT(MAINTENANCE, "mark 40").marker.listed_ms, 700);
+    mark(BEGIN(MAINTENANCE, "mark 40"));
     ASSERT_STATUS(40, ARCHIVE_WAIT_CHECK);
-    EXPECT(UPKEEP, "wait 3600000");
+    EXPECT(MAINTENANCE, "wait 3600000");
 }
 END_TEST
 
@@ -111,21 +111,21 @@ START_TEST(a_marker_waits_for_uploads_that_may_still_arrive)
         EXPECT(URGENT, "idle");
         check_retention(ARCHIVE_WAIT_NONE);
     }
-    now_ms = EXPECT(UPKEEP, "wait 60000").until_ms;
+    now_ms = EXPECT(MAINTENANCE, "wait 60000").until_ms;
     begin_proof(40, ARCHIVE_WAIT_NONE);
-    EXPECT(UPKEEP, "mark 40");
+    EXPECT(MAINTENANCE, "mark 40");
 }
 END_TEST
 
 START_TEST(no_proof_runs_beside_a_listing)
 {
     begin_proof(40, ARCHIVE_WAIT_NONE);
-    const struct step step = BEGIN(UPKEEP, "mark 40");
+    const struct step step = BEGIN(MAINTENANCE, "mark 40");
     now_ms += LIST_MS;
-    EXPECT(UPKEEP, "idle");
+    EXPECT(MAINTENANCE, "idle");
     drop_step(step);
-    BEGIN(UPKEEP, "list");
-    EXPECT(UPKEEP, "idle");
+    BEGIN(MAINTENANCE, "list");
+    EXPECT(MAINTENANCE, "idle");
 }
 END_TEST
 
@@ -135,8 +135,8 @@ START_TEST(only_a_listing_proves_that_erased_content_was_deleted)
     begin_proof(40, ARCHIVE_WAIT_NONE);
     add(0, 5)->clean_idx = is_clean ? 40 : 39;
     add(0, 5)->clean_idx = 40;
-    delete_object(BEGIN(UPKEEP, "delete #1"));
-    EXPECT(UPKEEP, is_clean ? "mark 40" : "list");
+    delete_object(BEGIN(MAINTENANCE, "delete #1"));
+    EXPECT(MAINTENANCE, is_clean ? "mark 40" : "list");
 }
 END_TEST
 
@@ -163,11 +163,11 @@ START_TEST(markers_below_the_highest_confirmed_one_go)
     add_marker(50, now_ms + 500);
     add_marker(40, now_ms);
     check_retention(ARCHIVE_WAIT_NONE);
-    unmark(BEGIN(UPKEEP, "unmark 20"));
-    unmark(BEGIN(UPKEEP, "unmark 10"));
-    now_ms = EXPECT(UPKEEP, "wait 500").until_ms;
-    unmark(BEGIN(UPKEEP, "unmark 40"));
-    EXPECT(UPKEEP, "idle");
+    unmark(BEGIN(MAINTENANCE, "unmark 20"));
+    unmark(BEGIN(MAINTENANCE, "unmark 10"));
+    now_ms = EXPECT(MAINTENANCE, "wait 500").until_ms;
+    unmark(BEGIN(MAINTENANCE, "unmark 40"));
+    EXPECT(MAINTENANCE, "idle");
     ASSERT_STATUS(50, ARCHIVE_WAIT_CHECK);
 }
 END_TEST
@@ -177,16 +177,16 @@ START_TEST(another_generation_stops_the_proof_and_calls_for_a_new_scan)
     plan.config.keeps_ms = 1;
     add_marker(30, 0);
     check_retention(ARCHIVE_WAIT_NONE);
-    show_versions(BEGIN(UPKEEP, "list versions"), last_page);
+    show_versions(BEGIN(MAINTENANCE, "list versions"), last_page);
     ASSERT_STATUS(30, ARCHIVE_WAIT_CHECK);
     begin_proof(35, ARCHIVE_WAIT_NONE);
     ASSERT_STATUS(30, ARCHIVE_WAIT_CHECK);
     begin_proof(40, ARCHIVE_WAIT_GENERATION);
     ASSERT_STATUS(0, ARCHIVE_WAIT_GENERATION);
-    now_ms = EXPECT(UPKEEP, "wait 300000").until_ms;
+    now_ms = EXPECT(MAINTENANCE, "wait 300000").until_ms;
     check_retention(ARCHIVE_WAIT_NONE);
     ASSERT_STATUS(0, ARCHIVE_WAIT_CHECK);
-    EXPECT(UPKEEP, "mark 40");
+    EXPECT(MAINTENANCE, "mark 40");
 }
 END_TEST
 
@@ -194,11 +194,11 @@ START_TEST(keeps_ms_is_believed_if_the_storage_lists_no_versions)
 {
     plan.config.keeps_ms = 7000;
     begin_proof(40, ARCHIVE_WAIT_NONE);
-    mark(BEGIN(UPKEEP, "mark 40"));
+    mark(BEGIN(MAINTENANCE, "mark 40"));
     ASSERT_STATUS(0, ARCHIVE_WAIT_STORAGE);
-    now_ms = EXPECT(UPKEEP, "wait 7000").until_ms;
+    now_ms = EXPECT(MAINTENANCE, "wait 7000").until_ms;
     ASSERT_STATUS(0, ARCHIVE_WAIT_CHECK);
-    show_versions(BEGIN(UPKEEP, "list versions"), (struct version_page){.is_refused = true});
+    show_versions(BEGIN(MAINTENANCE, "list versions"), (struct version_page){.is_refused = true});
     ASSERT_STATUS(40, ARCHIVE_WAIT_CHECK);
 }
 END_TEST
@@ -209,21 +209,22 @@ START_TEST(a_storage_with_versions_must_show_that_they_have_expired)
 {
     const enum archive_wait kept = _i == 0 ? ARCHIVE_WAIT_VERSIONING : ARCHIVE_WAIT_DENIED;
     begin_proof(40, kept);
-    mark(BEGIN(UPKEEP, "mark 40"));
-    show_versions(BEGIN(UPKEEP, "list versions"), (struct version_page){.is_refused = true});
+    mark(BEGIN(MAINTENANCE, "mark 40"));
+    show_versions(BEGIN(MAINTENANCE, "list versions"), (struct version_page){.is_refused = true});
     ASSERT_STATUS(0, kept);
-    now_ms = EXPECT(UPKEEP, "wait 300000").until_ms;
+    now_ms = EXPECT(MAINTENANCE, "wait 300000").until_ms;
     check_retention(kept);
-    show_versions(BEGIN(UPKEEP, "list versions"), page_with((struct version){0}));
+    show_versions(BEGIN(MAINTENANCE, "list versions"), page_with((struct version){0}));
     ASSERT_STATUS(0, ARCHIVE_WAIT_EXPIRY);
-    now_ms = EXPECT(UPKEEP, "wait 300000").until_ms;
-    show_versions(BEGIN(UPKEEP, "list versions"), page_with((struct version){.is_deletion = true}));
+    now_ms = EXPECT(MAINTENANCE, "wait 300000").until_ms;
+    show_versions(BEGIN(MAINTENANCE, "list versions"),
+                  page_with((struct version){.is_deletion = true}));
     ASSERT_STATUS(0, ARCHIVE_WAIT_CHECK);
-    now_ms = EXPECT(UPKEEP, "wait 300").until_ms;
+    now_ms = EXPECT(MAINTENANCE, "wait 300").until_ms;
     ck_assert_str_ne(plan.versions.scan.after, "");
-    show_versions(BEGIN(UPKEEP, "list versions"), last_page);
+    show_versions(BEGIN(MAINTENANCE, "list versions"), last_page);
     ASSERT_STATUS(40, ARCHIVE_WAIT_CHECK);
-    EXPECT(UPKEEP, "wait 2999700");
+    EXPECT(MAINTENANCE, "wait 2999700");
 }
 END_TEST
 
@@ -232,12 +233,12 @@ START_TEST(deleting_erased_content_voids_the_scan_at_hand)
     const bool is_clean = _i == 1;
     add_marker(30, 0);
     check_retention(ARCHIVE_WAIT_VERSIONING);
-    show_versions(BEGIN(UPKEEP, "list versions"), last_page);
+    show_versions(BEGIN(MAINTENANCE, "list versions"), last_page);
     add_marker(40, 0);
-    const struct step step = BEGIN(UPKEEP, "list versions");
+    const struct step step = BEGIN(MAINTENANCE, "list versions");
     add(0, 5)->clean_idx = is_clean ? 40 : 20;
     add(0, 5)->clean_idx = 40;
-    delete_object(BEGIN(UPKEEP, "delete #1"));
+    delete_object(BEGIN(MAINTENANCE, "delete #1"));
     show_versions(step, last_page);
     ASSERT_STATUS(is_clean ? 40 : 20, ARCHIVE_WAIT_CHECK);
 }
@@ -248,15 +249,15 @@ START_TEST(a_late_object_voids_the_proof_also_if_another_node_deletes_it)
     add(0, 5)->clean_idx = 40;
     add_marker(40, 0);
     check_retention(ARCHIVE_WAIT_VERSIONING);
-    show_versions(BEGIN(UPKEEP, "list versions"), last_page);
+    show_versions(BEGIN(MAINTENANCE, "list versions"), last_page);
     add(0, 3);
     list(early_listing());
     check_retention(ARCHIVE_WAIT_VERSIONING);
-    EXPECT(UPKEEP, "wait 3600000");
+    EXPECT(MAINTENANCE, "wait 3600000");
     list_without(early_listing(), 2);
     check_retention(ARCHIVE_WAIT_VERSIONING);
     ASSERT_STATUS(0, ARCHIVE_WAIT_CHECK);
-    EXPECT(UPKEEP, "list versions");
+    EXPECT(MAINTENANCE, "list versions");
 }
 END_TEST
 

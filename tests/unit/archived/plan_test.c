@@ -43,7 +43,7 @@ START_TEST(other_content_stays_for_undo_ms_and_until_the_archive_has_caught_up)
     object.stored_ms = cases[_i].covered_ms;
     listing_insert(&plan.listing, &object);
 
-    ck_assert_int_eq(upkeep_delete_step(&plan, &step), cases[_i].is_deleted);
+    ck_assert_int_eq(maintenance_delete_step(&plan, &step), cases[_i].is_deleted);
     ck_assert(!cases[_i].is_deleted || (step.kind == STEP_DELETE && step.object.number == 1));
     plan_release(&plan);
 }

@@ -8,10 +8,10 @@
  * chain after entry i is 7000 + i. Each test starts with an empty archive and 100 committed
  * entries.
  *
- * An urgent step uploads entries that the archive lacks, and the others are upkeep. A step runs in
- * one of PLAN_SLOTS slots. To locate is to read the log's chain at an entry, which tells whether an
- * object is of this log. A marker is an object which records that erased content is gone.
- * PLAN_JOINED means that the planner has accepted the archive as its own. */
+ * An urgent step uploads entries that the archive lacks, and the others are maintenance. A step
+ * runs in one of PLAN_SLOTS slots. To locate is to read the log's chain at an entry, which tells
+ * whether an object is of this log. A marker is an object which records that erased content is
+ * gone. PLAN_JOINED means that the planner has accepted the archive as its own. */
 #include "tests/unit/archived/planner.h"
 
 #include <inttypes.h>
@@ -206,7 +206,7 @@ void list(struct step step)
 struct step early_listing(void)
 {
     plan.list_at_ms = now_ms;
-    return BEGIN(UPKEEP, "list");
+    return BEGIN(MAINTENANCE, "list");
 }
 
 struct reading reading_of(struct step step)

@@ -1,8 +1,8 @@
 /* The fixture of the tests of the archive's planner: one plan and its clock. The planner proposes
  * steps that make a bucket's objects agree with its log, and these functions play the storage and
- * the log. Urgent steps upload entries that the archive lacks, and the others are upkeep. At first
- * the plan has accepted an empty archive as its own, its log has 100 entries, and no listing or
- * scrub is due. */
+ * the log. Urgent steps upload entries that the archive lacks, and the others are maintenance. At
+ * first the plan has accepted an empty archive as its own, its log has 100 entries, and no listing
+ * or scrub is due. */
 #pragma once
 
 #include "archived/core/plan.h"
@@ -10,7 +10,7 @@
 
 enum { INTERVAL_MS = 5000, UNDO_MS = 10000, IN_FLIGHT_MS = 60000, LIST_MS = 3600000 };
 enum { OBJECT_BYTES = 1000, MERGE_COUNT = 30, OLD_KEY = 7 };
-enum urgency { UPKEEP, URGENT };
+enum urgency { MAINTENANCE, URGENT };
 
 extern struct plan plan;
 extern int64_t now_ms;

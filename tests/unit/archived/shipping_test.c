@@ -6,9 +6,9 @@
  * object.
  *
  * The plan starts with an empty archive and a log of 100 entries. add(a, b) adds an object with the
- * entries in (a, b]; objects are numbered from 1. BEGIN asserts the next step, urgent or upkeep,
- * and starts it; EXPECT only asserts it. Waits are in ms. The interval is 5 s, listings are an hour
- * apart, and an unanswered upload may arrive for a minute.
+ * entries in (a, b]; objects are numbered from 1. BEGIN asserts the next step, urgent or
+ * maintenance, and starts it; EXPECT only asserts it. Waits are in ms. The interval is 5 s,
+ * listings are an hour apart, and an unanswered upload may arrive for a minute.
  *
  * "write 5-9" uploads the entries in (5, 9], and "idle" means no step until new facts come. `store`
  * and `locate` end their steps with success, and `list` answers with the known objects;
@@ -24,7 +24,7 @@ static void take_over(void)
 {
     plan_on_lead(&plan, now_ms);
     plan_on_log(&plan, &(struct log_facts){.commit_idx = 100, .confirmed_ms = now_ms - 1});
-    EXPECT(UPKEEP, "idle");
+    EXPECT(MAINTENANCE, "idle");
     ck_assert_int_eq(status().state, ARCHIVE_STARTING);
     list(BEGIN(URGENT, "list"));
     ck_assert_int_eq(status().state, ARCHIVE_STARTING);
@@ -85,7 +85,7 @@ START_TEST(another_history_blocks_only_if_it_ends_later)
         locate(BEGIN(URGENT, "locate 98-99"));
     EXPECT(URGENT, ends_later ? "idle" : "write 100-100");
     ck_assert_int_eq(status().state, ends_later ? ARCHIVE_BLOCKED : ARCHIVE_FORKED);
-    EXPECT(UPKEEP, "wait 3600000");
+    EXPECT(MAINTENANCE, "wait 3600000");
 }
 END_TEST
 
@@ -137,10 +137,10 @@ START_TEST(nothing_is_written_or_deleted_while_an_object_is_unjudged)
     add(5, 5)->owner = OWNER_UNKNOWN;
     object(3)->name.last_chain = chain_at(5);
     cut(12, 80);
-    EXPECT(UPKEEP, "idle");
+    EXPECT(MAINTENANCE, "idle");
     locate(BEGIN(URGENT, "locate 4-5"));
     EXPECT(URGENT, "write 5-12");
-    EXPECT(UPKEEP, "delete #1");
+    EXPECT(MAINTENANCE, "delete #1");
 }
 END_TEST
 
@@ -296,7 +296,7 @@ START_TEST(a_listing_keeps_what_is_known_and_what_was_stored_beside_it)
     ck_assert(known->local_size == 90 && known->clean_idx == 30);
     ck_assert(known->delete_failed_ms == 1 && known->rewrite_failed_ms == 2);
     ck_assert_uint_eq(status().idx, 12);
-    EXPECT(UPKEEP, "wait 3600000");
+    EXPECT(MAINTENANCE, "wait 3600000");
 }
 END_TEST
 
@@ -305,13 +305,13 @@ START_TEST(an_upload_without_a_reply_is_looked_for_when_it_must_have_ended)
     const bool was_sent = _i == 1;
     cut(12, 80);
     end(BEGIN(URGENT, "write 0-12"), was_sent ? ERR_AGAIN : ERR_READ);
-    EXPECT(UPKEEP, was_sent ? "wait 60000" : "idle");
+    EXPECT(MAINTENANCE, was_sent ? "wait 60000" : "idle");
     now_ms += IN_FLIGHT_MS - 1;
     list(early_listing());
-    EXPECT(UPKEEP, was_sent ? "wait 1" : "wait 3600000");
+    EXPECT(MAINTENANCE, was_sent ? "wait 1" : "wait 3600000");
     now_ms++;
     list(early_listing());
-    EXPECT(UPKEEP, "wait 3600000");
+    EXPECT(MAINTENANCE, "wait 3600000");
 }
 END_TEST
 

@@ -1,8 +1,8 @@
-/* Tests the rounds and the graceful stop of archived, the process that copies logs to object
+/* Tests the cycles and the graceful stop of archived, the process that copies logs to object
  * storage. It runs on node 0 of three, with one bucket (a Raft group with one log), in virtual
  * time. The test plays the node's other processes, the supervisor and netd.
  *
- * A *round* takes a consistent *cut*, named by a position in the global order, and posts it as news
+ * A *cycle* takes a consistent *cut*, named by a position in the global order, and posts it as news
  * for the bucket's uploads. The interval is an hour, so any earlier cut has a special cause. A
  * stopping node takes a position as its target, and waits until the nodes' *notes* (their reports
  * on the archive) show a cut that reaches it. If the stop leaves no quorum, it *ends the store*,
@@ -15,7 +15,7 @@
  * compacted erased content. It is blocked if the archive has another history, and split if the
  * nodes use different storages or keys. It has no note just after its start. A leader of NODES
  * means none. */
-#include "archived/core/rounds.h"
+#include "archived/core/cycles.h"
 #include "tests/unit/run.h"
 
 #define NODES       3U
@@ -29,7 +29,7 @@ struct peer {
 
 struct bench {
     struct dispatch dispatch;
-    struct rounds rounds;
+    struct cycles cycles;
     int64_t now_ms;
     unsigned leader;
     struct peer nodes[NODES];
@@ -42,7 +42,7 @@ static void begin_as(struct bench *bench, unsigned leader, bool is_staged)
 {
     *bench = (struct bench){.now_ms = 1, .leader = leader, .position = 100, .last_position = 100};
     dispatch_init(&bench->dispatch, 1, INTERVAL_MS);
-    rounds_init(&bench->rounds, &(struct rounds_config){1, INTERVAL_MS, 1000, is_staged},
+    cycles_init(&bench->cycles, &(struct cycles_config){1, INTERVAL_MS, 1000, is_staged},
                 &bench->dispatch, 1);
 }
 
@@ -53,7 +53,7 @@ static void begin(struct bench *bench, unsigned leader)
 
 static void end(struct bench *bench)
 {
-    rounds_release(&bench->rounds);
+    cycles_release(&bench->cycles);
     dispatch_release(&bench->dispatch);
 }
 
@@ -69,7 +69,7 @@ static void answer_points(struct bench *bench)
                                             .is_stopping = bench->nodes[0].is_stopping,
                                             .wanted_position = bench->wanted_position,
                                             .last_position = bench->last_position};
-    rounds_on_points(&bench->rounds, &reply, bench->now_ms);
+    cycles_on_points(&bench->cycles, &reply, bench->now_ms);
     buf_release(&points);
 }
 
@@ -118,39 +118,39 @@ static void answer_cluster(struct bench *bench)
     }
     const struct msg_cluster_reply reply = {.nodes = buf_span(&nodes),
                                             .replicas = buf_span(&replicas)};
-    rounds_on_cluster(&bench->rounds, &reply, bench->now_ms);
+    cycles_on_cluster(&bench->cycles, &reply, bench->now_ms);
     buf_release(&nodes);
     buf_release(&replicas);
 }
 
-/* Wakes the rounds and answers their requests for `ms`. Returns whether archived would exit. */
+/* Wakes the cycles and answers their requests for `ms`. Returns whether archived would exit. */
 static bool run_for(struct bench *bench, int64_t ms)
 {
-    struct rounds *rounds = &bench->rounds;
-    rounds_on_wake(rounds, bench->now_ms);
+    struct cycles *cycles = &bench->cycles;
+    cycles_on_wake(cycles, bench->now_ms);
     for (const int64_t end_ms = bench->now_ms + ms; bench->now_ms < end_ms; bench->now_ms++) {
-        const enum round_action action = rounds_next(rounds, bench->now_ms);
-        if (action == ROUND_BEGIN)
-            rounds_on_begun(rounds, true, bench->now_ms);
-        if (action == ROUND_ASK_FIRST_POINTS || action == ROUND_ASK_SECOND_POINTS)
+        const enum cycle_action action = cycles_next(cycles, bench->now_ms);
+        if (action == CYCLE_BEGIN)
+            cycles_on_begun(cycles, true, bench->now_ms);
+        if (action == CYCLE_ASK_FIRST_POINTS || action == CYCLE_ASK_SECOND_POINTS)
             answer_points(bench);
-        if (action == ROUND_ASK_CLUSTER)
+        if (action == CYCLE_ASK_CLUSTER)
             answer_cluster(bench);
-        if (action == ROUND_ASK_POSITION) {
+        if (action == CYCLE_ASK_POSITION) {
             bench->positions_asked++;
-            rounds_on_position(rounds,
+            cycles_on_position(cycles,
                                &(struct msg_position_reply){.position = bench->position,
                                                             .are_off = bench->are_positions_off},
                                bench->now_ms);
         }
-        rounds_check_invariants(rounds);
+        cycles_check_invariants(cycles);
     }
-    return rounds->next == ROUND_EXIT;
+    return cycles->next == CYCLE_EXIT;
 }
 
 static bool is_complete(const struct bench *bench)
 {
-    return archive_stop_is_complete(&bench->rounds.stop.status, bench->last_position);
+    return archive_stop_is_complete(&bench->cycles.stop.status, bench->last_position);
 }
 
 /* Any replica may lead next, and would upload what it has. One that is gone counts as 0. */
@@ -224,7 +224,7 @@ START_TEST(a_stop_waits_for_the_buckets_of_other_leaders)
     bench.nodes[1].shipped = 100;
     bench.last_position = 150; /* the other nodes go on, and will upload that */
     ck_assert(run_for(&bench, 100) && is_complete(&bench));
-    ck_assert(!bench.rounds.stop.status.ends_store);
+    ck_assert(!bench.cycles.stop.status.ends_store);
     end(&bench);
 }
 END_TEST
@@ -236,7 +236,7 @@ START_TEST(the_end_of_the_store_needs_the_last_event)
     bench.nodes[0].is_stopping = true;
     *(_i == 0 ? &bench.nodes[2].is_gone : &bench.nodes[2].is_stopping) = true;
     run_for(&bench, 200);
-    ck_assert(bench.rounds.stop.status.ends_store);
+    ck_assert(bench.cycles.stop.status.ends_store);
     bench.nodes[1].shipped = 100;
     bench.position = bench.last_position = 150;
     ck_assert(!run_for(&bench, 1000) && !is_complete(&bench));
@@ -279,7 +279,7 @@ START_TEST(a_stop_does_not_wait_for_a_cut_that_cannot_come)
                 {&bench.nodes[0].has_no_archive, STOP_OBSTACLE_NONE, 90},
                 {&bench.nodes[1].has_no_note, STOP_OBSTACLE_NONE, 0}};
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
-        const struct rec_archive_stop *status = &bench.rounds.stop.status;
+        const struct rec_archive_stop *status = &bench.cycles.stop.status;
         begin(&bench, 1);
         bench.nodes[0].is_stopping = bench.nodes[2].is_learner = *rows[i].fault = true;
         bench.nodes[1].shipped = 90;
@@ -309,7 +309,7 @@ END_TEST
 
 int main(void)
 {
-    TCase *tcase = tcase_create("archive_rounds");
+    TCase *tcase = tcase_create("archive_cycles");
     tcase_add_loop_test(tcase, an_erasure_counts_when_all_replicas_have_compacted, 0, NODES);
     tcase_add_test(tcase, a_staged_bucket_is_uploaded_each_second_without_a_cut);
     tcase_add_test(tcase, a_new_leader_takes_a_cut_without_waiting_for_the_interval);

@@ -69,7 +69,7 @@ static bool overlaps(const struct listing *listing, size_t i)
 }
 
 /* Comparisons come before replacements, so that both read the log from front to back. */
-bool upkeep_rewrite_step(struct plan *plan, struct step *step)
+bool maintenance_rewrite_step(struct plan *plan, struct step *step)
 {
     const uint64_t changed_idx = max_u64(plan->log.erased_idx, plan->log.rewritten_idx);
     return compare_step(plan, step, 0) || (!plan->rewrites_wait && merge_step(plan, step)) ||
@@ -79,7 +79,7 @@ bool upkeep_rewrite_step(struct plan *plan, struct step *step)
 
 /* --- Deleting --- */
 
-bool upkeep_delete_step(struct plan *plan, struct step *step)
+bool maintenance_delete_step(struct plan *plan, struct step *step)
 {
     const struct listing *listing = &plan->listing;
     const struct listed *latest = listing_latest_cut(listing, UINT64_MAX);
@@ -178,7 +178,7 @@ static uint64_t uncovered_from(const struct listing *listing, size_t i)
     return overlaps(listing, i) ? cover_end(listing, object, any) : object->name.after;
 }
 
-uint64_t upkeep_uncovered_from(const struct listing *listing, const struct listed *object)
+uint64_t maintenance_uncovered_from(const struct listing *listing, const struct listed *object)
 {
     return uncovered_from(listing, (size_t)(object - listing_at(listing, 0)));
 }

@@ -63,7 +63,7 @@ START_TEST(small_objects_are_merged_when_their_run_is_long_or_full_or_closed)
         plan.number = 0;
         for (unsigned k = 0; k < 2; k++)
             add_run(rows[i].runs[k].count, rows[i].runs[k].level, rows[i].runs[k].size);
-        ck_assert_uint_eq(EXPECT(UPKEEP, rows[i].next).level, rows[i].level);
+        ck_assert_uint_eq(EXPECT(MAINTENANCE, rows[i].next).level, rows[i].level);
     }
 }
 END_TEST
@@ -75,17 +75,17 @@ START_TEST(a_merge_takes_over_the_cut_and_its_parts_go_at_once)
     add(0, 5)->name.position = 70;
     add(5, 9);
     plan.rewrites_wait = true;
-    EXPECT(UPKEEP, "idle");
+    EXPECT(MAINTENANCE, "idle");
     plan_on_cut(&plan, &(struct cut){.first_idx = 9, .position = 80});
     store(BEGIN(URGENT, "write 9-9"));
-    const struct step merge = BEGIN(UPKEEP, "write 0-9");
-    EXPECT(UPKEEP, "idle");
+    const struct step merge = BEGIN(MAINTENANCE, "write 0-9");
+    EXPECT(MAINTENANCE, "idle");
     const struct object_name name = store(merge);
     ck_assert(name.position == 80 && name.level == 1 && name.after_chain == chain_at(0));
-    delete_object(BEGIN(UPKEEP, "delete #1"));
-    BEGIN(UPKEEP, "delete #2");
-    BEGIN(UPKEEP, "delete #3");
-    EXPECT(UPKEEP, "idle");
+    delete_object(BEGIN(MAINTENANCE, "delete #1"));
+    BEGIN(MAINTENANCE, "delete #2");
+    BEGIN(MAINTENANCE, "delete #3");
+    EXPECT(MAINTENANCE, "idle");
 }
 END_TEST
 
@@ -94,10 +94,10 @@ START_TEST(no_merge_spans_a_gap_or_entries_that_cannot_be_read)
     plan.config.merge_count = 4;
     add_run(3, 0, 10);
     add(4, 5);
-    EXPECT(UPKEEP, "idle");
+    EXPECT(MAINTENANCE, "idle");
     add(3, 4)->rewrite_failed_ms = now_ms;
     object(4)->name.level = 1;
-    EXPECT(UPKEEP, "idle");
+    EXPECT(MAINTENANCE, "idle");
 }
 END_TEST
 
@@ -109,9 +109,9 @@ START_TEST(only_intact_and_higher_objects_of_this_log_are_a_cover)
     add(5, 9);
     add(4, 5)->owner = OWNER_FOREIGN;
     damage(add(4, 5), DAMAGE_CORRUPT);
-    EXPECT(UPKEEP, "idle");
+    EXPECT(MAINTENANCE, "idle");
     add(4, 5);
-    EXPECT(UPKEEP, "delete #2");
+    EXPECT(MAINTENANCE, "delete #2");
 }
 END_TEST
 
@@ -119,11 +119,11 @@ START_TEST(the_latest_cut_moves_to_an_empty_object_before_its_own_goes)
 {
     add(0, 5)->name.position = 80;
     add(0, 9);
-    ck_assert_uint_eq(store(BEGIN(UPKEEP, "write 5-5")).position, 80);
-    delete_object(BEGIN(UPKEEP, "delete #1"));
-    EXPECT(UPKEEP, "idle");
+    ck_assert_uint_eq(store(BEGIN(MAINTENANCE, "write 5-5")).position, 80);
+    delete_object(BEGIN(MAINTENANCE, "delete #1"));
+    EXPECT(MAINTENANCE, "idle");
     add(9, 12)->name.position = 90;
-    EXPECT(UPKEEP, "delete #3");
+    EXPECT(MAINTENANCE, "delete #3");
 }
 END_TEST
 
@@ -134,11 +134,11 @@ START_TEST(overlapping_objects_are_compared_before_one_goes)
     add(5, 9)->content = CONTENT_UNKNOWN;
     add(9, 12)->content = CONTENT_UNKNOWN;
     object(2)->name.key_id = OLD_KEY;
-    ck_assert_uint_eq(EXPECT(UPKEEP, "compare #2").key_id, OLD_KEY);
-    compare(BEGIN(UPKEEP, "compare #2"), 100, 0);
-    compare(BEGIN(UPKEEP, "compare #3"), 100, 0);
-    delete_object(BEGIN(UPKEEP, "delete #2"));
-    EXPECT(UPKEEP, "idle");
+    ck_assert_uint_eq(EXPECT(MAINTENANCE, "compare #2").key_id, OLD_KEY);
+    compare(BEGIN(MAINTENANCE, "compare #2"), 100, 0);
+    compare(BEGIN(MAINTENANCE, "compare #3"), 100, 0);
+    delete_object(BEGIN(MAINTENANCE, "delete #2"));
+    EXPECT(MAINTENANCE, "idle");
 }
 END_TEST
 
@@ -148,10 +148,10 @@ START_TEST(a_merge_does_not_restart_the_undo_time)
     add(0, 5)->stored_ms = now_ms - 1000;
     add(5, 9);
     add(0, 9)->stored_ms = plan.current_ms = now_ms;
-    delete_object(BEGIN(UPKEEP, "delete #3"));
-    now_ms = EXPECT(UPKEEP, "wait 9000").until_ms;
-    delete_object(BEGIN(UPKEEP, "delete #1"));
-    EXPECT(UPKEEP, "delete #2");
+    delete_object(BEGIN(MAINTENANCE, "delete #3"));
+    now_ms = EXPECT(MAINTENANCE, "wait 9000").until_ms;
+    delete_object(BEGIN(MAINTENANCE, "delete #1"));
+    EXPECT(MAINTENANCE, "delete #2");
 }
 END_TEST
 
@@ -162,15 +162,15 @@ START_TEST(a_compacted_object_is_replaced_if_it_has_shrunk_by_a_quarter)
     add(9, 12);
     plan.log.rewritten_idx = 12;
     plan_on_rewritten(&plan, 5, 9);
-    compare(BEGIN(UPKEEP, "compare #2"), 76, 0);
-    EXPECT(UPKEEP, "idle");
+    compare(BEGIN(MAINTENANCE, "compare #2"), 76, 0);
+    EXPECT(MAINTENANCE, "idle");
     plan_on_rewritten(&plan, 5, 9);
-    const struct step outdated = BEGIN(UPKEEP, "compare #2");
+    const struct step outdated = BEGIN(MAINTENANCE, "compare #2");
     plan_on_rewritten(&plan, 8, 9);
     compare(outdated, 76, 0);
-    compare(BEGIN(UPKEEP, "compare #2"), 75, 0);
-    ck_assert_uint_eq(store(BEGIN(UPKEEP, "write 5-9")).level, 2);
-    EXPECT(UPKEEP, "wait 10000");
+    compare(BEGIN(MAINTENANCE, "compare #2"), 75, 0);
+    ck_assert_uint_eq(store(BEGIN(MAINTENANCE, "write 5-9")).level, 2);
+    EXPECT(MAINTENANCE, "wait 10000");
 }
 END_TEST
 
@@ -183,13 +183,13 @@ START_TEST(an_erasure_replaces_only_the_objects_that_it_has_changed)
     add(9, 12);
     plan_on_rewritten(&plan, 0, 12);
     tell_erased(9);
-    compare(BEGIN(UPKEEP, "compare #1"), 100, 0);
-    compare(BEGIN(UPKEEP, "compare #2"), 100, 1);
+    compare(BEGIN(MAINTENANCE, "compare #1"), 100, 0);
+    compare(BEGIN(MAINTENANCE, "compare #2"), 100, 1);
     ck_assert(listed_clean_idx(object(1)) == 9 && listed_clean_idx(object(2)) == 5);
-    EXPECT(UPKEEP, "write 5-9");
+    EXPECT(MAINTENANCE, "write 5-9");
     ck_assert_int_eq(status().waits, ARCHIVE_WAIT_UNDO);
     object(2)->clean_idx = 9;
-    EXPECT(UPKEEP, "list");
+    EXPECT(MAINTENANCE, "list");
     ck_assert_int_eq(status().waits, ARCHIVE_WAIT_CHECK);
 }
 END_TEST
@@ -204,13 +204,13 @@ START_TEST(objects_under_an_old_key_are_encrypted_again)
     add(12, 12)->name.key_id = OLD_KEY;
     object(2)->name.level = 2;
     object(4)->name.position = 80;
-    const struct step first = BEGIN(UPKEEP, "write 5-9");
-    ck_assert_uint_eq(store(BEGIN(UPKEEP, "write 11-12")).position, 80);
+    const struct step first = BEGIN(MAINTENANCE, "write 5-9");
+    ck_assert_uint_eq(store(BEGIN(MAINTENANCE, "write 11-12")).position, 80);
     const struct object_name name = store(first);
     ck_assert(name.key_id == 0 && name.level == 2);
-    BEGIN(UPKEEP, "delete #2");
-    BEGIN(UPKEEP, "delete #4");
-    EXPECT(UPKEEP, "idle");
+    BEGIN(MAINTENANCE, "delete #2");
+    BEGIN(MAINTENANCE, "delete #4");
+    EXPECT(MAINTENANCE, "idle");
 }
 END_TEST
 
@@ -219,24 +219,24 @@ START_TEST(failed_deletions_are_retried_in_turn_and_let_the_others_go_on)
     const int64_t first_ms = now_ms;
     add_run(3, 0, 10);
     add(0, 3);
-    end(BEGIN(UPKEEP, "delete #1"), ERR_IO);
-    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
-    end(BEGIN(UPKEEP, "delete #2"), ERR_IO);
-    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
-    delete_object(BEGIN(UPKEEP, "delete #3"));
-    now_ms = EXPECT(UPKEEP, "wait 58000").until_ms;
-    struct step retry = BEGIN(UPKEEP, "delete #1");
-    EXPECT(UPKEEP, "idle");
+    end(BEGIN(MAINTENANCE, "delete #1"), ERR_IO);
+    now_ms = EXPECT(MAINTENANCE, "wait 1000").until_ms;
+    end(BEGIN(MAINTENANCE, "delete #2"), ERR_IO);
+    now_ms = EXPECT(MAINTENANCE, "wait 1000").until_ms;
+    delete_object(BEGIN(MAINTENANCE, "delete #3"));
+    now_ms = EXPECT(MAINTENANCE, "wait 58000").until_ms;
+    struct step retry = BEGIN(MAINTENANCE, "delete #1");
+    EXPECT(MAINTENANCE, "idle");
     end(retry, ERR_AGAIN);
-    now_ms = EXPECT(UPKEEP, "wait 2000").until_ms;
-    delete_object(BEGIN(UPKEEP, "delete #2"));
-    end(BEGIN(UPKEEP, "delete #1"), ERR_AGAIN);
-    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
-    retry = BEGIN(UPKEEP, "delete #1");
-    EXPECT(UPKEEP, "idle");
+    now_ms = EXPECT(MAINTENANCE, "wait 2000").until_ms;
+    delete_object(BEGIN(MAINTENANCE, "delete #2"));
+    end(BEGIN(MAINTENANCE, "delete #1"), ERR_AGAIN);
+    now_ms = EXPECT(MAINTENANCE, "wait 1000").until_ms;
+    retry = BEGIN(MAINTENANCE, "delete #1");
+    EXPECT(MAINTENANCE, "idle");
     ck_assert_int_eq(plan.backoffs[WORK_DELETE].failing_since_ms, first_ms);
     delete_object(retry);
-    EXPECT(UPKEEP, "idle");
+    EXPECT(MAINTENANCE, "idle");
     ck_assert_int_eq(plan.backoffs[WORK_DELETE].failing_since_ms, 0);
 }
 END_TEST
@@ -245,20 +245,20 @@ START_TEST(a_retry_and_the_end_of_its_error_wait_for_no_backlog)
 {
     add_run(6, 0, 10);
     add(0, 6);
-    const struct step first = BEGIN(UPKEEP, "delete #1");
-    end(BEGIN(UPKEEP, "delete #2"), ERR_AGAIN);
+    const struct step first = BEGIN(MAINTENANCE, "delete #1");
+    end(BEGIN(MAINTENANCE, "delete #2"), ERR_AGAIN);
     drop_step(first);
-    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
-    delete_object(BEGIN(UPKEEP, "delete #1"));
-    end(BEGIN(UPKEEP, "delete #2"), ERR_AGAIN);
-    delete_object(BEGIN(UPKEEP, "delete #3"));
+    now_ms = EXPECT(MAINTENANCE, "wait 1000").until_ms;
+    delete_object(BEGIN(MAINTENANCE, "delete #1"));
+    end(BEGIN(MAINTENANCE, "delete #2"), ERR_AGAIN);
+    delete_object(BEGIN(MAINTENANCE, "delete #3"));
     now_ms += 2000;
-    const struct step retry = BEGIN(UPKEEP, "delete #2");
-    delete_object(BEGIN(UPKEEP, "delete #4"));
+    const struct step retry = BEGIN(MAINTENANCE, "delete #2");
+    delete_object(BEGIN(MAINTENANCE, "delete #4"));
     ck_assert_int_ne(plan.backoffs[WORK_DELETE].failing_since_ms, 0);
     delete_object(retry);
     ck_assert_int_eq(plan.backoffs[WORK_DELETE].failing_since_ms, 0);
-    EXPECT(UPKEEP, "delete #5");
+    EXPECT(MAINTENANCE, "delete #5");
 }
 END_TEST
 
@@ -266,12 +266,12 @@ START_TEST(a_failed_merge_is_retried_ahead_of_later_ones)
 {
     plan.config.merge_count = 2;
     add_run(8, 0, 10);
-    end(BEGIN(UPKEEP, "write 0-2"), ERR_READ);
-    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
-    end(BEGIN(UPKEEP, "write 0-2"), ERR_READ);
-    EXPECT(UPKEEP, "write 2-4");
+    end(BEGIN(MAINTENANCE, "write 0-2"), ERR_READ);
+    now_ms = EXPECT(MAINTENANCE, "wait 1000").until_ms;
+    end(BEGIN(MAINTENANCE, "write 0-2"), ERR_READ);
+    EXPECT(MAINTENANCE, "write 2-4");
     now_ms += 2000;
-    EXPECT(UPKEEP, "write 0-2");
+    EXPECT(MAINTENANCE, "write 0-2");
 }
 END_TEST
 
@@ -281,15 +281,15 @@ START_TEST(a_rewrite_that_fails_slowly_rests_but_lets_its_neighbours_go_on)
     add_run(3, 0, 100);
     plan.log.rewritten_idx = 3;
     plan_on_rewritten(&plan, 1, 2);
-    const struct step slow = BEGIN(UPKEEP, "compare #2");
+    const struct step slow = BEGIN(MAINTENANCE, "compare #2");
     now_ms += 3000;
     end(slow, ERR_READ);
     plan_on_rewritten(&plan, 0, 3);
-    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
-    compare(BEGIN(UPKEEP, "compare #1"), 100, 0);
-    compare(BEGIN(UPKEEP, "compare #3"), 100, 0);
-    now_ms = EXPECT(UPKEEP, "wait 12000").until_ms;
-    EXPECT(UPKEEP, "compare #2");
+    now_ms = EXPECT(MAINTENANCE, "wait 1000").until_ms;
+    compare(BEGIN(MAINTENANCE, "compare #1"), 100, 0);
+    compare(BEGIN(MAINTENANCE, "compare #3"), 100, 0);
+    now_ms = EXPECT(MAINTENANCE, "wait 12000").until_ms;
+    EXPECT(MAINTENANCE, "compare #2");
 }
 END_TEST
 
@@ -300,7 +300,7 @@ START_TEST(empty_foreign_and_covered_objects_are_no_reason_to_merge)
     add(0, 5);
     add(5, 5)->name.position = 80;
     add(5, 9)->owner = OWNER_FOREIGN;
-    EXPECT(UPKEEP, "idle");
+    EXPECT(MAINTENANCE, "idle");
 }
 END_TEST
 
@@ -317,16 +317,16 @@ START_TEST(a_slow_deletion_holds_up_no_retry)
 {
     add_run(2, 0, 10);
     add(0, 2);
-    BEGIN(UPKEEP, "delete #1");
-    end(BEGIN(UPKEEP, "delete #2"), ERR_AGAIN);
-    now_ms = EXPECT(UPKEEP, "wait 1000").until_ms;
-    EXPECT(UPKEEP, "delete #2");
+    BEGIN(MAINTENANCE, "delete #1");
+    end(BEGIN(MAINTENANCE, "delete #2"), ERR_AGAIN);
+    now_ms = EXPECT(MAINTENANCE, "wait 1000").until_ms;
+    EXPECT(MAINTENANCE, "delete #2");
 }
 END_TEST
 
 int main(void)
 {
-    TCase *tcase = planner_case("archive_upkeep");
+    TCase *tcase = planner_case("archive_maintenance");
     tcase_add_test(tcase, small_objects_are_merged_when_their_run_is_long_or_full_or_closed);
     tcase_add_test(tcase, a_merge_takes_over_the_cut_and_its_parts_go_at_once);
     tcase_add_test(tcase, no_merge_spans_a_gap_or_entries_that_cannot_be_read);
