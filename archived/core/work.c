@@ -20,7 +20,7 @@
 #define PAUSES_PER_INTERVAL 5U
 #define PAUSE_INTERVALS_MAX 12U
 /* Maintenance that fails slowly takes at most 1 / SLOW_FAILURE_SHARE of a worker's time. It rests
- * at most list_ms, or a network share that has hung for a day would delay erasures for four more. */
+ * at most list_ms, or a network share that hung for a day would delay erasures for four more. */
 #define SLOW_FAILURE_SHARE 5
 
 static bool propose_retry(struct plan *plan, struct step *step, work_propose_fn *propose);
