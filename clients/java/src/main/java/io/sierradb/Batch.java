@@ -1,5 +1,6 @@
 package io.sierradb;
 
+import java.util.ArrayList;
 import java.util.List;
 
 /**
@@ -27,6 +28,32 @@ public record Batch<E>(List<Item<E>> items, String after, String checkpoint, boo
    */
   public record Erasure<E>(String stream, long below, List<Long> versions, long position)
       implements Item<E> {}
+
+  /** The items also carry the forgotten subjects, since the record's components are released. */
+  private static final class Items<E> extends ArrayList<Item<E>> {
+    private static final long serialVersionUID = 1;
+
+    final transient List<String> forgotten;
+
+    Items(List<Item<E>> items, List<String> forgotten) {
+      super(items);
+      this.forgotten = forgotten;
+    }
+  }
+
+  /** Returns this batch with these forgotten subjects, as for the test of a projection. */
+  public Batch<E> withForgotten(List<String> subjects) {
+    return new Batch<>(new Items<>(items, List.copyOf(subjects)), after, checkpoint, isCaughtUp);
+  }
+
+  /**
+   * Returns the subjects that are forgotten within this batch, whatever its filters. Clear their
+   * values after the items, in the same transaction. It is empty unless the client has {@code
+   * secrets}, if only an empty list.
+   */
+  public List<String> forgotten() {
+    return items instanceof Items<E> own ? own.forgotten : List.of();
+  }
 
   /**
    * Returns the checkpoint's position, to compare with that of an append. It is the number before

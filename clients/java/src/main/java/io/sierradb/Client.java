@@ -151,6 +151,15 @@ public final class Client<E> implements AutoCloseable {
   }
 
   /**
+   * Erases a subject's key, so that its {@link Personal} fields read as null in all events, and it
+   * can get no new ones. That is final. It needs no secret, and is safe to repeat. A subject
+   * without a key, such as a mistyped one, is forgotten too.
+   */
+  public Erased forget(String subject) {
+    return new SubjectKeys(session).forget(subject);
+  }
+
+  /**
    * Waits until erased content is on no disk and in no archive, which may take days. Returns false
    * if the time has run out.
    */
@@ -230,7 +239,7 @@ public final class Client<E> implements AutoCloseable {
   private <X extends Exception> Outcome<E> calling(
       String method, String stream, Callable<Outcome<E>> call) throws X {
     try {
-      return session.hooks.calling(method, stream, call);
+      return session.inHook(() -> session.hooks.calling(method, stream, call));
     } catch (Exception e) {
       throw (X) e;
     }

@@ -1,6 +1,7 @@
 package io.sierradb;
 
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Objects;
 import javax.net.ssl.SSLContext;
@@ -24,6 +25,7 @@ public final class ClientBuilder {
   String clientName;
   SSLContext sslContext;
   Hooks hooks = new Hooks() {};
+  transient List<byte[]> secrets;
   private long turnTimeoutMs = 1000;
 
   ClientBuilder(String... urls) {
@@ -104,6 +106,28 @@ public final class ClientBuilder {
    */
   public ClientBuilder hooks(Hooks hooks) {
     this.hooks = Objects.requireNonNull(hooks);
+    return this;
+  }
+
+  /** Calls {@link #secrets(List)}. */
+  public ClientBuilder secrets(byte[]... secrets) {
+    return secrets(Arrays.asList(secrets));
+  }
+
+  /**
+   * Sets the secrets under which the keys of {@link Personal} fields are stored. Each has 32 random
+   * bytes. The first encrypts new keys, and all are tried on stored ones. With an empty list,
+   * events are read with their personal fields sealed.
+   *
+   * <p>A client with a secret logs and traces only the class and the stack of the application's
+   * exceptions, because their messages may quote a value.
+   */
+  public ClientBuilder secrets(List<byte[]> secrets) {
+    if (secrets.stream().anyMatch(secret -> secret == null || secret.length != Boxes.KEY_BYTES)) {
+      throw new IllegalArgumentException(
+          "a secret has exactly 32 random bytes: decode its base64 or hex, and use no password");
+    }
+    this.secrets = secrets.stream().map(byte[]::clone).toList();
     return this;
   }
 

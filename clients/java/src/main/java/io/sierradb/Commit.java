@@ -1,10 +1,15 @@
 package io.sierradb;
 
+import io.sierradb.internal.Refusal;
 import java.util.ArrayList;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.TreeMap;
 import java.util.UUID;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -18,6 +23,9 @@ import java.util.regex.Pattern;
  * records that id, and reports a later commit with it as a repeat. If the application chose the
  * key, the option COMPAT makes the server also look for events that were stored with it by the
  * older append commands.
+ *
+ * <p>Personal values are sealed before the first copy is sent, when the request key is known. All
+ * later copies have the same bytes, even if a subject is forgotten meanwhile.
  */
 final class Commit<E> {
   // At a command with more arguments, the server closes the connection, which would look like a
@@ -33,6 +41,8 @@ final class Commit<E> {
   private final List<NewEvent<? extends E>> events;
   private final List<Guard> guards;
   private final Words clauses = new Words();
+  // The payloads whose values aren't sealed yet, by their places in the clauses.
+  private final Map<Integer, Encoded> unsealed = new TreeMap<>();
   private boolean isCallersKey;
   private boolean repeatsDoubtfulCall;
 
@@ -53,14 +63,19 @@ final class Commit<E> {
       clauses.add(guard.clause());
     }
     for (NewEvent<? extends E> event : events) {
-      Payload payload = codec.encode(event.data());
+      Encoded encoded = Encoded.of(codec, event.data());
+      Payload payload = encoded.payload();
       event.metadata().refuseOwnVersion(payload, codec);
       Metadata metadata = event.metadata().withDefaults(added);
       // The user of raw payloads may state the schema version in the metadata.
       if (!(event.data() instanceof Payload) || payload.schemaVersion() > 1) {
         metadata = metadata.withSchemaVersion(payload.schemaVersion());
       }
+      metadata = encoded.marking(metadata);
       clauses.add("EVENT", event.stream(), payload.type(), payload.bytes());
+      if (!encoded.values().isEmpty()) {
+        unsealed.put(clauses.bytes.size() - 1, encoded);
+      }
       clauses.addIf(!metadata.equals(Metadata.NONE), "METADATA", metadata.bytes());
       clauses.addIf(!event.tags().isEmpty(), "TAGS", String.join(",", event.tags()));
       if (event.due() != null) {
@@ -135,6 +150,9 @@ final class Commit<E> {
       throw new IllegalArgumentException(
           events.size() + " events are too many for one transaction");
     }
+    if (!unsealed.isEmpty()) {
+      seal(session, deadline);
+    }
     boolean writes = !events.isEmpty();
     String near =
         writes ? events.get(0).stream() : guards.isEmpty() ? null : guards.get(0).source().key();
@@ -156,6 +174,38 @@ final class Commit<E> {
     } catch (RefusedException e) {
       e.throwUnless("WRONGVER");
       throw conflictOf(e.text(), writes && request.hasLostReply());
+    }
+  }
+
+  private void seal(Session session, long deadline) {
+    if (!session.hasSecret()) {
+      throw new Refusal("an event has a personal value, so the client needs a secret in secrets");
+    }
+    Map<String, SubjectKey> keys = fetchKeys(session, deadline);
+    var boxes = new AtomicInteger();
+    unsealed.forEach(
+        (place, encoded) ->
+            clauses.bytes.set(
+                place,
+                encoded.seal(
+                    (subject, json) ->
+                        keys.get(subject).seal(key, boxes.getAndIncrement(), json))));
+    unsealed.clear();
+  }
+
+  private Map<String, SubjectKey> fetchKeys(Session session, long deadline) {
+    var subjects = new LinkedHashSet<String>();
+    unsealed.values().forEach(one -> one.values().forEach(form -> subjects.add(form.subject())));
+    try {
+      return new SubjectKeys(session).fetchOrCreate(subjects, deadline);
+    } catch (SierraException | CancellationException e) {
+      if (!repeatsDoubtfulCall) {
+        throw e;
+      }
+      throw new UnknownOutcomeException(
+          "The earlier try may have taken effect. This one lacks a key: " + e.getMessage(),
+          e,
+          null);
     }
   }
 

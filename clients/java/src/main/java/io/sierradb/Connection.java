@@ -68,7 +68,7 @@ final class Connection {
       answeredAt = System.nanoTime();
       // The watches and other state of a failed pipeline must not reach the next caller.
       isOpen = commands.size() == 1;
-      check(replies, true);
+      check(commands, replies, true);
       isOpen = true;
       return replies;
     } catch (IOException e) {
@@ -116,7 +116,7 @@ final class Connection {
     int required = greetings.size();
     greetings.add(new Words("CLIENT", "SETINFO", "LIB-NAME", "sierradb-java"));
     greetings.add(new Words("CLIENT", "SETINFO", "LIB-VER", VERSION));
-    check(exchange(greetings, until).subList(0, required), false);
+    check(greetings, exchange(greetings, until).subList(0, required), false);
   }
 
   private List<Object> exchange(List<Words> commands, long until) throws IOException {
@@ -129,12 +129,15 @@ final class Connection {
   }
 
   /**
-   * Throws the first error reply. The parser gives such a reply as a RefusedException. A full node
-   * refuses a new connection with the code ERR, although that is temporary.
+   * Throws the first error that its command doesn't tolerate. The parser gives such a reply as a
+   * RefusedException. A full node refuses a new connection with the code ERR, although that is
+   * temporary.
    */
-  private static void check(List<Object> replies, boolean wasSent) throws Failure {
-    for (Object reply : replies) {
-      if (reply instanceof RefusedException error) {
+  private static void check(List<Words> commands, List<Object> replies, boolean wasSent)
+      throws Failure {
+    for (int at = 0; at < replies.size(); at++) {
+      if (replies.get(at) instanceof RefusedException error
+          && !commands.get(at).isTolerated.test(error)) {
         boolean isFull = !wasSent && error.text().startsWith("max number of clients");
         throw new Failure(isFull ? "CONNECTION" : error.code(), error.text(), wasSent);
       }

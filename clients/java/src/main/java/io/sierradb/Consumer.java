@@ -198,9 +198,12 @@ final class Consumer {
   }
 
   /** Describes a failure, even if the application's exception fails to describe itself. */
-  private static String reasonOf(Throwable failure) {
+  private String reasonOf(Throwable failure) {
     try {
-      return "" + (failure instanceof ParkException ? failure.getMessage() : failure.toString());
+      return ""
+          + (failure instanceof ParkException
+              ? failure.getMessage()
+              : session.redacted(failure).toString());
     } catch (RuntimeException e) {
       return failure.getClass().getName();
     }

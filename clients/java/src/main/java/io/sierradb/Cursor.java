@@ -43,6 +43,9 @@ final class Cursor<E> {
   boolean isLinearizable = true;
   boolean withState;
 
+  /** The application gets the events, so each page needs the keys of its personal fields. */
+  boolean fetchesKeys;
+
   /**
    * The first page, if it is read with STATE. That option adds the stream's bounds, and a token by
    * which a commit detects later erasures.
@@ -91,6 +94,9 @@ final class Cursor<E> {
             request.by(Math.min(deadline, session.deadline())).sendAll().get(commands.size() / 2));
     List<Event<E>> events =
         page.get("events").list(row -> new Event<>(row, source.key(), codec, 0));
+    if (fetchesKeys) {
+      Opener.prepare(session, events, deadline);
+    }
     if (source.isQuery()) {
       last = page.get("position").number();
     } else if (!source.isStream()) {

@@ -63,7 +63,8 @@ final class Decision<E> {
   /**
    * Calls the function and commits, or returns nothing after a conflict. The function's exception
    * is a refusal, which is thrown only once its reads are confirmed. The command id is sent even
-   * then, because a repeated command may refuse only for seeing its own first events.
+   * then, because a repeated command may refuse only for seeing its own first events. A value for a
+   * forgotten subject is a refusal too.
    */
   private <X extends Exception> Optional<Outcome<E>> tryOnce(Decider<E, X> decider) throws X {
     var view = new View<>(loader);
@@ -77,13 +78,25 @@ final class Decision<E> {
         throw refusal;
       }
       Optional<Outcome<E>> outcome = commit(view, List.of());
-      // The refusal stands unless there was a conflict, or an earlier try has taken effect.
-      if (outcome.filter(done -> !done.isRepeat() && done.events().isEmpty()).isPresent()) {
+      if (upholdsRefusal(outcome)) {
         throw refusal;
       }
       return outcome;
     }
-    return commit(view, Objects.requireNonNull(events, "for no events, return List.of()"));
+    try {
+      return commit(view, Objects.requireNonNull(events, "for no events, return List.of()"));
+    } catch (ForgottenException forgotten) {
+      Optional<Outcome<E>> outcome = commit(view, List.of());
+      if (upholdsRefusal(outcome)) {
+        throw forgotten;
+      }
+      return outcome;
+    }
+  }
+
+  /** A refusal stands unless there was a conflict, or an earlier try has taken effect. */
+  private boolean upholdsRefusal(Optional<Outcome<E>> outcome) {
+    return outcome.filter(done -> !done.isRepeat() && done.events().isEmpty()).isPresent();
   }
 
   /**

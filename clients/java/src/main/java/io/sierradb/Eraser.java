@@ -49,6 +49,11 @@ record Eraser(Session session) {
     return withSnapshots(stream, end -> eraseBelow(stream, end));
   }
 
+  /** Erases a stream that has no snapshots. */
+  Erased eraseEvents(String stream) {
+    return eraseBelow(stream, nextVersion(stream));
+  }
+
   Erased erase(String stream, Collection<Long> versions) {
     return withSnapshots(
         stream, end -> eraseEach(stream, List.copyOf(new TreeSet<>(versions).headSet(end))));

@@ -2,6 +2,8 @@ package io.sierradb;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import io.sierradb.internal.Forms;
+import io.sierradb.internal.Refusal;
 import java.nio.ByteBuffer;
 import java.time.Instant;
 import java.util.LinkedHashMap;
@@ -32,6 +34,9 @@ public final class Event<E> implements Batch.Item<E> {
   private final String source;
   private final Codec<E> codec;
   private final int deliveries;
+
+  /** Whoever returns the event to the application sets this, by {@link Opener#prepare}. */
+  transient volatile Opener opener = Opener.NONE;
 
   /** The source names the stream if the row doesn't, as in a read of a single stream. */
   Event(Reply row, String source, Codec<E> codec, int deliveries) {
@@ -67,14 +72,20 @@ public final class Event<E> implements Batch.Item<E> {
   /**
    * Decodes the payload. The result is empty if the codec doesn't know the type. Throws a {@link
    * DecodingException} if the codec fails. A fold's snapshot is decoded only by a codec of raw
-   * payloads.
+   * payloads. The codec gets personal fields in their open form, as they were when the event was
+   * read.
    */
   public Optional<E> data() {
     if (isSnapshot() && !codec.mayDecodeAs(type(), Payload.class)) {
       return Optional.empty(); // the application may have a type of that name
     }
+    if (isSealed()) {
+      return codec.mayDecodeAs(type(), Object.class) ? decodeSealed() : Optional.empty();
+    }
     try {
-      return codec.decode(payload());
+      Payload payload = payload();
+      opener.notice(payload);
+      return codec.decode(payload);
     } catch (RuntimeException e) {
       throw new DecodingException(stream(), version(), type(), e);
     }
@@ -87,8 +98,9 @@ public final class Event<E> implements Batch.Item<E> {
         : Optional.empty();
   }
 
+  /** Returns the content as it is stored, where personal fields are sealed. */
   public Payload payload() {
-    return new Payload(type(), metadata().schemaVersion(), row.at(3).bytes());
+    return new Payload(type(), metadata().schemaVersion(), storedBytes());
   }
 
   public Metadata metadata() {
@@ -127,7 +139,7 @@ public final class Event<E> implements Batch.Item<E> {
     var fields = new LinkedHashMap<String, byte[]>();
     if (type().equals("$entry")) {
       // Its payload is a RESP array of names and values.
-      var resp = ByteBuffer.wrap(row.at(3).bytes());
+      var resp = ByteBuffer.wrap(storedBytes());
       for (int left = nextLength(resp); left > 0; left -= 2) {
         fields.put(new String(nextString(resp), UTF_8), nextString(resp));
       }
@@ -146,6 +158,28 @@ public final class Event<E> implements Batch.Item<E> {
       }
     } catch (RuntimeException e) {
       throw new DecodingException(stream(), version(), type(), e);
+    }
+  }
+
+  /** Tells whether the metadata says that it has personal fields. */
+  boolean isSealed() {
+    return metadata().sealedVersion().isPresent();
+  }
+
+  byte[] storedBytes() {
+    return row.at(3).bytes();
+  }
+
+  /** A codec's exception may quote a personal value, so only its class is passed on. */
+  private Optional<E> decodeSealed() {
+    try {
+      if (!metadata().sealedVersion().equals(Optional.of(Metadata.SEALED_VERSION))) {
+        throw new Refusal("it has an unknown sealed_version: upgrade this reader");
+      }
+      return Forms.OF_SEALED_EVENT.with(true, () -> codec.decode(opener.open(payload())));
+    } catch (RuntimeException e) {
+      String problem = e instanceof Refusal ? e.getMessage() : e.getClass().getName();
+      throw new DecodingException(stream(), version(), type(), problem, null);
     }
   }
 

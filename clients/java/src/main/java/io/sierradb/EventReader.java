@@ -83,6 +83,7 @@ public final class EventReader<E> implements Iterable<Event<E>> {
     Cursor<E> cursor = newCursor.get();
     cursor.last = after;
     cursor.left = limit;
+    cursor.fetchesKeys = true;
     cursor.filter = selection.words();
     cursor.isBackwards = isBackwards;
     cursor.isLinearizable = isLinearizable;

@@ -16,7 +16,7 @@ import java.util.regex.Pattern;
  * <p>The given events are encoded into the rows that a server would return, with versions from 0 in
  * each stream and positions from 1. The decider reads them through the real view, whose loader here
  * filters that list. Its new events are checked as a commit would check them, and are returned
- * instead of stored.
+ * instead of stored. Personal fields stay in their open form, so they need no secret.
  *
  * <p>A decision is a function that reads through a view and returns new events. A query sees the
  * streams of one partition key, which {@code Keys.keyOf} derives from a name. {@code checkSees}
@@ -53,7 +53,9 @@ public final class Fixture<E> {
     List<NewEvent<? extends E>> decided = List.copyOf(decider.decide(view));
     view.guards().forEach(guard -> guard.checkSees(decided));
     for (NewEvent<? extends E> event : decided) {
-      event.metadata().refuseOwnVersion(codec.encode(event.data()), codec); // as an append does
+      Encoded encoded = Encoded.of(codec, event.data()); // these are the checks of an append
+      event.metadata().refuseOwnVersion(encoded.payload(), codec);
+      encoded.marking(event.metadata());
     }
     return decided;
   }
@@ -62,7 +64,8 @@ public final class Fixture<E> {
    * Builds a row of version, position, type, payload, metadata, tags, id, timestamp and due time.
    */
   private Reply rowOf(NewEvent<? extends E> event) {
-    Payload payload = codec.encode(event.data());
+    Encoded encoded = Encoded.of(codec, event.data());
+    Payload payload = encoded.payload();
     Instant due = event.delay() == null ? event.due() : Instant.EPOCH.plus(event.delay());
     var words =
         new Words(
@@ -70,7 +73,7 @@ public final class Fixture<E> {
             events.size() + 1,
             due == null ? payload.type() : "$scheduled",
             payload.bytes(),
-            event.metadata().withSchemaVersion(payload.schemaVersion()).bytes(),
+            encoded.marking(event.metadata().withSchemaVersion(payload.schemaVersion())).bytes(),
             String.join(",", event.tags()),
             new UUID(0, events.size()),
             0);

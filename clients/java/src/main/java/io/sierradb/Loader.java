@@ -19,6 +19,11 @@ interface Loader<E> {
       return state.get("start").text().equals("trimmed");
     }
 
+    /** Tells whether an event has personal fields. */
+    boolean isSealed() {
+      return events.stream().anyMatch(Event::isSealed);
+    }
+
     long firstVersion() {
       return state.get("first").number();
     }

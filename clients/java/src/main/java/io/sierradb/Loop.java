@@ -43,7 +43,8 @@ final class Loop {
   /** Starts a thread that keeps the JVM alive. The loop has logged its exception by itself. */
   static void start(String name, Runnable task) {
     Thread thread = thread(name, task);
-    thread.setUncaughtExceptionHandler((ended, e) -> Session.LOG.debug("{} has ended", name, e));
+    thread.setUncaughtExceptionHandler(
+        (ended, e) -> Session.LOG.debug("{} has ended by {}", name, e.getClass()));
     thread.start();
   }
 

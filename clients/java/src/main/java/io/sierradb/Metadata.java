@@ -5,10 +5,15 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import com.google.gson.Gson;
 import com.google.gson.GsonBuilder;
 import com.google.gson.JsonParseException;
+import com.google.gson.JsonSerializer;
 import com.google.gson.ToNumberPolicy;
 import com.google.gson.reflect.TypeToken;
 import com.google.gson.stream.JsonReader;
 import com.google.gson.stream.JsonToken;
+import io.sierradb.internal.Forms;
+import io.sierradb.internal.JsonScanner;
+import io.sierradb.internal.JsonScanner.Member;
+import io.sierradb.internal.Refusal;
 import java.io.IOException;
 import java.io.StringReader;
 import java.math.BigDecimal;
@@ -21,6 +26,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
+import java.util.StringJoiner;
 import java.util.TreeMap;
 
 /**
@@ -28,7 +34,8 @@ import java.util.TreeMap;
  *
  * <p>The library adds the entries of hooks, and the entry {@code schema_version}, which is 1 if
  * absent. Both depend on the origin: hooks add nothing to an application's raw bytes, and the
- * schema version of a stored event's metadata may be replaced.
+ * schema version of a stored event's metadata may be replaced. The entry {@code sealed_version}
+ * marks exactly the events that have personal fields. Metadata can't have such fields.
  */
 public final class Metadata {
   private enum Origin {
@@ -39,10 +46,19 @@ public final class Metadata {
 
   public static final Metadata NONE = new Metadata(new byte[0], Origin.VALUES);
 
+  static final String SEALED_VERSION = "1";
+
+  private static final String SEALED = "sealed_version";
+  private static final byte[][] SEALED_NAME = {SEALED.getBytes(UTF_8)};
+  private static final JsonSerializer<Object> NO_PERSONAL =
+      (field, type, context) -> {
+        throw personalRefusal();
+      };
   private static final TypeToken<Map<String, Object>> OBJECT = new TypeToken<>() {};
   private static final Gson JSON =
       new GsonBuilder()
           .serializeNulls()
+          .registerTypeHierarchyAdapter(Personal.class, NO_PERSONAL)
           .disableHtmlEscaping()
           .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
           .create();
@@ -134,6 +150,50 @@ public final class Metadata {
     return of(values);
   }
 
+  /** Returns the JSON of the entry {@code sealed_version}. */
+  Optional<String> sealedVersion() {
+    if (!JsonScanner.mayHaveName(bytes, SEALED_NAME)) {
+      return Optional.empty();
+    }
+    String stated = null;
+    for (Member member : JsonScanner.membersOf(bytes).orElse(List.of())) {
+      stated = member.name().equals(SEALED) ? textOf(member.valueStart(), member.end()) : stated;
+    }
+    return Optional.ofNullable(stated);
+  }
+
+  /** Adds or removes the entry {@code sealed_version}, and keeps the bytes of all others. */
+  Metadata withSealedVersion(boolean isSealed) {
+    if (Forms.hasReservedName(bytes)) {
+      throw personalRefusal();
+    }
+    if (!isSealed && sealedVersion().isEmpty()) {
+      return this;
+    }
+    Optional<List<Member>> own =
+        bytes.length == 0 ? Optional.of(List.of()) : JsonScanner.membersOf(bytes);
+    if (own.isEmpty()) {
+      throw new Refusal("an event with personal fields needs a JSON object as its metadata");
+    }
+    var entries = new StringJoiner(",", "{", "}");
+    own.get().stream()
+        .filter(member -> !member.name().equals(SEALED))
+        .forEach(member -> entries.add(textOf(member.start(), member.end())));
+    if (isSealed) {
+      entries.add('"' + SEALED + "\":" + SEALED_VERSION);
+    }
+    return new Metadata(entries.toString().getBytes(UTF_8), origin);
+  }
+
+  private String textOf(int start, int end) {
+    return new String(bytes, start, end - start, UTF_8);
+  }
+
+  private static Refusal personalRefusal() {
+    return new Refusal(
+        "metadata is stored plain, so it can't have a Personal, or the name $personal or $sealed");
+  }
+
   private Optional<Map<String, Object>> parse(Gson parser) {
     if (bytes.length == 0) {
       return Optional.of(Map.of());
@@ -157,6 +217,9 @@ public final class Metadata {
    */
   private static Object plain(Object value) {
     if (value instanceof Map<?, ?> map) {
+      if (map.keySet().stream().anyMatch(Personal.class::isInstance)) {
+        throw personalRefusal();
+      }
       var sorted = new TreeMap<String, Object>();
       map.forEach((name, item) -> sorted.put(name.toString(), plain(item)));
       return sorted;

@@ -1,27 +1,50 @@
 package io.sierradb;
 
+import java.util.Comparator;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.function.BooleanSupplier;
+import java.util.function.Function;
+import java.util.stream.Stream;
 
 /**
  * Asks the store for what a read model lacks. Each request that has a checkpoint throws a {@link
  * RestoredException} if the store no longer has all that lies before it.
  *
  * <p>The server's rows are events and records of its deletion log. The items are what the model's
- * handlers get of them: erasures, and the events that are neither erased nor skipped.
+ * handlers get of them: erasures, and the events that are neither erased nor skipped. If the
+ * model's row has {@code forgets}, the erasures of subjects' keys are found too, whatever the
+ * filters.
  */
 record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
   record Page<E>(
-      List<Event<E>> rows, List<Batch.Item<E>> items, String checkpoint, boolean hasMore) {
+      List<Event<E>> rows,
+      List<Batch.Item<E>> items,
+      List<Batch.Erasure<E>> forgettings,
+      String checkpoint,
+      boolean hasMore) {
+    boolean hasWork() {
+      return !items.isEmpty() || !forgettings.isEmpty();
+    }
+
+    /** Counts in the order of the handlers' calls. */
+    Batch.Item<E> at(int index) {
+      return index < items.size() ? items.get(index) : forgettings.get(index - items.size());
+    }
+
+    Optional<Batch.Item<E>> first() {
+      return Stream.concat(items.stream(), forgettings.stream())
+          .min(Comparator.comparingLong(Batch.Item::position));
+    }
+
     int rowsBefore(Batch.Item<E> item) {
       return (int) rows.stream().filter(row -> row.position() < item.position()).count();
     }
 
     /** Returns the events that may be skipped if the commit fails. An erasure's page has none. */
     List<Long> suspects() {
-      return items.stream().allMatch(Event.class::isInstance)
+      return forgettings.isEmpty() && items.stream().allMatch(Event.class::isInstance)
           ? items.stream().map(Batch.Item::position).toList()
           : List.of();
     }
@@ -36,8 +59,10 @@ record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
     long until = Time.now() + (blocks ? Cursor.BLOCK_MS : 0);
     for (String after = row.checkpoint(); ; ) {
       Request request = scan(after, "+", count, options).pooled(!blocks).unless(isStopped);
-      Page<E> page = pageOf(request.by(blocks ? Time.NEVER : session.deadline()).send(), row);
-      if (!page.items().isEmpty() || page.rows().isEmpty() || Time.now() >= until) {
+      Reply reply = request.by(blocks ? Time.NEVER : session.deadline()).send();
+      Page<E> page = pageOf(reply, row, after, Time.NEVER);
+      if (page.hasWork() || page.rows().isEmpty() || Time.now() >= until) {
+        Opener.prepare(session, page.items(), Time.NEVER);
         return page;
       }
       after = page.checkpoint();
@@ -49,9 +74,10 @@ record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
     String after = row.resumesAfter();
     for (int count = 1; ; count = Math.min(2 * count, Cursor.PAGE_EVENTS)) {
       Request request = scan(after, "+", count, new Words());
-      Page<E> page = pageOf(request.by(Math.min(deadline, session.deadline())).send(), row);
-      if (!page.items().isEmpty() || !page.hasMore()) {
-        return page.items().stream().findFirst();
+      Page<E> page =
+          pageOf(request.by(Math.min(deadline, session.deadline())).send(), row, after, deadline);
+      if (page.hasWork() || !page.hasMore()) {
+        return page.first();
       }
       after = page.checkpoint();
     }
@@ -64,8 +90,8 @@ record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
     }
     for (String after = row.checkpoint(); ; ) {
       Request request = scan(after, "+", 1, new Words("WHOLE"));
-      Page<E> page = pageOf(request.by(session.deadline()).send(), row);
-      if (!page.items().isEmpty() || !page.hasMore()) {
+      Page<E> page = pageOf(request.by(session.deadline()).send(), row, after, Time.NEVER);
+      if (page.hasWork() || !page.hasMore()) {
         return page.suspects();
       }
       after = page.checkpoint();
@@ -86,7 +112,7 @@ record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
     return session.request(range, "DELETIONS", options, selection.words(), Event.ALL_FIELDS);
   }
 
-  private Page<E> pageOf(Reply reply, ModelRow row) {
+  private Page<E> pageOf(Reply reply, ModelRow row, String after, long deadline) {
     List<Event<E>> rows =
         reply.get("events").list(one -> new Event<>(one, selection.key(), codec, 0));
     Set<Long> skipped = Set.copyOf(row.skippedPositions());
@@ -95,7 +121,11 @@ record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
         item ->
             item instanceof Event<E> event
                 && (event.isErased() || skipped.contains(event.position())));
-    return new Page<>(
-        rows, items, reply.get("checkpoint").text(), reply.get("has_more").number() != 0);
+    String reached = reply.get("checkpoint").text();
+    Function<Words, Reply> ask =
+        scan -> session.request(scan).by(Math.min(deadline, session.deadline())).send();
+    List<Batch.Erasure<E>> forgettings =
+        row.forgets() ? Forgettings.between(selection.key(), rows, after, reached, ask) : List.of();
+    return new Page<>(rows, items, forgettings, reached, reply.get("has_more").number() != 0);
   }
 }

@@ -12,10 +12,17 @@ import java.util.stream.Stream;
  * <p>The checkpoint is the store's, up to which the model's tables have all events. It is NEW until
  * {@code setup} has run. Within a batch's transaction it is a mark, a random text that others see
  * only if a handler has committed, or has used its connection too late. {@code failure} and {@code
- * failedAt} may be null. {@code skipped} has positions, each after a space.
+ * failedAt} may be null. {@code skipped} has positions, each after a space. {@code forgets} says
+ * that an instance with the handler {@code forget} has started.
  */
-record ModelRow(String checkpoint, long movedMs, String failure, Long failedAt, String skipped) {
-  static final ModelRow NEW = new ModelRow("new", 0, null, null, "");
+record ModelRow(
+    String checkpoint,
+    long movedMs,
+    String failure,
+    Long failedAt,
+    String skipped,
+    boolean forgets) {
+  static final ModelRow NEW = new ModelRow("new", 0, null, null, "", false);
   static final String START = "0";
 
   private static final String MARK = "torn-";
@@ -43,11 +50,11 @@ record ModelRow(String checkpoint, long movedMs, String failure, Long failedAt, 
 
   ModelRow marked() {
     String random = HexFormat.of().toHexDigits(UUID.randomUUID().getLeastSignificantBits());
-    return new ModelRow(MARK + random, movedMs, failure, failedAt, skipped);
+    return new ModelRow(MARK + random, movedMs, failure, failedAt, skipped, forgets);
   }
 
   ModelRow movedTo(String next) {
-    return new ModelRow(next, System.currentTimeMillis(), null, null, skipped);
+    return new ModelRow(next, System.currentTimeMillis(), null, null, skipped, forgets);
   }
 
   /** Records the class of the exception. Its message stays out, because it may quote an event. */
@@ -55,10 +62,10 @@ record ModelRow(String checkpoint, long movedMs, String failure, Long failedAt, 
     Class<?> kind = thrown.getClass();
     String name = (kind.isAnonymousClass() ? kind.getSuperclass() : kind).getSimpleName();
     String plain = name.substring(0, Math.min(name.length(), 64)).replaceAll("\\W", "_");
-    return new ModelRow(checkpoint, movedMs, plain, position, skipped);
+    return new ModelRow(checkpoint, movedMs, plain, position, skipped, forgets);
   }
 
   ModelRow skipping(long position) {
-    return new ModelRow(checkpoint, movedMs, null, null, skipped + " " + position);
+    return new ModelRow(checkpoint, movedMs, null, null, skipped + " " + position, forgets);
   }
 }

@@ -15,7 +15,7 @@ import java.util.concurrent.CompletableFuture;
  * <ol>
  *   <li>It replaces the checkpoint by a random mark. That locks the row, and fails if another
  *       instance has been faster. The loser stands by until the row rests.
- *   <li>It calls the handlers.
+ *   <li>It calls the handlers: those of the items, and then {@code forget}.
  *   <li>It replaces the mark by the new checkpoint, and commits. That fails if a handler has rolled
  *       back or, in PostgreSQL, swallowed an error. A mark that remains shows that a handler has
  *       committed a part of the page.
@@ -26,13 +26,14 @@ import java.util.concurrent.CompletableFuture;
  * application's misuse ends it.
  */
 final class ModelRun<E> {
-  /** What the application has said about the model. */
+  /** What the application has said about the model. {@code forget} may be null. */
   record Settings<E>(
       ModelFeed<E> feed,
       ModelTable.Address address,
       ReadModel.Setup setup,
       ReadModel.ItemHandler<Event<E>> apply,
-      ReadModel.ItemHandler<Batch.Erasure<E>> erase) {}
+      ReadModel.ItemHandler<Batch.Erasure<E>> erase,
+      ReadModel.ItemHandler<String> forget) {}
 
   /** Carries whatever has made a transaction fail, and says where that was. */
   private static final class BatchFailure extends Exception {
@@ -67,21 +68,52 @@ final class ModelRun<E> {
     this.model = model;
     name = model.address.name();
     this.loop = loop;
-    tears = new ModelTears(model.address);
+    tears = new ModelTears(model.feed.session(), model.address);
     this.table = table;
   }
 
-  /** Opens the table, and checks the model's filter and the connection's transactions. */
-  static ModelTable connect(ModelTable.Address address) throws SQLException {
-    ModelTable opened = address.open();
+  /**
+   * Opens the table, and checks the model's filter, its handlers and the connection's transactions.
+   */
+  static ModelTable connect(Settings<?> model) throws SQLException {
+    ModelTable opened = model.address.open();
     try {
-      opened.read();
+      Optional<ModelRow> row = opened.read();
       opened.checkTransactions();
+      if (row.isPresent()) {
+        agreeOnForgets(model, opened, row.get());
+      }
       return opened;
     } catch (SQLException | RuntimeException | Error e) {
       opened.close();
       throw e;
     }
+  }
+
+  /**
+   * Refuses an instance that would skip forgotten subjects, where another has cleared them. Returns
+   * false if the row has yet to say that this instance clears them, and tries to record that.
+   */
+  private static boolean agreeOnForgets(Settings<?> model, ModelTable table, ModelRow row)
+      throws SQLException {
+    if (row.forgets() == (model.forget != null)) {
+      return true;
+    }
+    if (row.forgets()) {
+      throw new ModelTable.Misuse(
+          model.address.name()
+              + " has run with the handler forget: give this instance that handler and secrets, or"
+              + " call reset");
+    }
+    try {
+      table.requireForgets();
+    } catch (SQLException e) {
+      if (!ModelTable.isContended(e)) {
+        throw e;
+      }
+      table.sql.rollback();
+    }
+    return false;
   }
 
   /**
@@ -116,13 +148,13 @@ final class ModelRun<E> {
       } while (!loop.isStopped());
       done.complete(null);
     } catch (RuntimeException | Error e) {
-      Session.LOG.error("the read model {} has ended", name, e);
+      Session.LOG.error("the read model {} has ended", name, model.feed.session().redacted(e));
       done.completeExceptionally(e);
     }
   }
 
   private void stepUntilError(boolean isConnected) {
-    try (ModelTable opened = isConnected ? table : connect(model.address)) {
+    try (ModelTable opened = isConnected ? table : connect(model)) {
       table = opened;
       while (!loop.isStopped()) {
         tears.write(opened);
@@ -145,7 +177,11 @@ final class ModelRun<E> {
       return;
     }
     try {
-      Session.LOG.warn("the read model {} waits, because {}", name, reason, cause);
+      Session.LOG.warn(
+          "the read model {} waits, because {}",
+          name,
+          reason,
+          model.feed.session().redacted(cause));
     } catch (RuntimeException | StackOverflowError e) { // the exception can't describe itself
       Session.LOG.warn("the read model {} waits, because {}", name, reason);
     }
@@ -161,6 +197,9 @@ final class ModelRun<E> {
       table.create();
       return;
     }
+    if (!agreeOnForgets(model, table, row)) {
+      return;
+    }
     if (row.isTorn()) {
       throw new BatchFailure(
           "a handler has committed, or has used sql too late: call reset, unless another instance is"
@@ -169,7 +208,7 @@ final class ModelRun<E> {
     }
     Page<E> page =
         row.isNew()
-            ? new Page<>(List.of(), List.of(), ModelRow.START, true)
+            ? new Page<>(List.of(), List.of(), List.of(), ModelRow.START, true)
             : model.feed.next(name, row, count, isCaughtUp, loop::isStopped);
     isCaughtUp = !page.hasMore();
     boolean isNews = row.isNew() || Reply.leadingNumber(page.checkpoint()) != row.position();
@@ -222,6 +261,10 @@ final class ModelRun<E> {
           current = item;
           transaction.lend(index++, sql -> handle(sql, item));
         }
+        for (Batch.Erasure<E> forgetting : page.forgettings()) {
+          current = forgetting;
+          transaction.lend(index++, sql -> forget(sql, forgetting));
+        }
         current = null;
       } finally {
         setInHandlers(false);
@@ -235,7 +278,7 @@ final class ModelRun<E> {
       table.sql.commit();
     } catch (Throwable thrown) {
       int late = transaction.abandon();
-      onFailure(row, marked, page, late < 0 ? current : page.items().get(late), thrown);
+      onFailure(row, marked, page, late < 0 ? current : page.at(late), thrown);
       return;
     }
     count = Math.min(row.isNew() ? count : 2 * count, Cursor.PAGE_EVENTS);
@@ -249,6 +292,11 @@ final class ModelRun<E> {
     } else {
       model.erase.handle(sql, (Batch.Erasure<E>) item);
     }
+  }
+
+  private void forget(Connection sql, Batch.Erasure<E> forgetting) throws Exception {
+    throwIfCutOff();
+    model.forget.handle(sql, Forgettings.subjectOf(forgetting));
   }
 
   /**
@@ -268,7 +316,7 @@ final class ModelRun<E> {
       isCaughtUp = false;
       return;
     }
-    Batch.Item<E> culprit = item == null && page.items().size() == 1 ? page.items().get(0) : item;
+    Batch.Item<E> culprit = item == null && page.suspects().size() == 1 ? page.at(0) : item;
     Long position = culprit instanceof Event ? culprit.position() : null;
     ModelRow failing = loop.cutoff.isDone() ? row : row.failing(thrown, position);
     if (row.isNew() && table.sql.getMetaData().dataDefinitionCausesTransactionCommit()) {
@@ -288,8 +336,10 @@ final class ModelRun<E> {
           ? "setup has failed"
           : "its transaction has failed after the handlers, with the events " + page.suspects();
     }
+    boolean isForgetting = page.forgettings().stream().anyMatch(one -> one == item);
+    String handler = item instanceof Event ? "apply" : isForgetting ? "forget" : "erase";
     return "%s has failed in %s, at the position %d"
-        .formatted(item instanceof Event ? "apply" : "erase", item.stream(), item.position());
+        .formatted(handler, item.stream(), item.position());
   }
 
   /** An interrupt is meant only for the handlers, and must not keep the rollback from working. */

@@ -62,12 +62,12 @@ final class ModelTable implements AutoCloseable {
       """
       CREATE TABLE IF NOT EXISTS sierradb_models (name varchar(64) PRIMARY KEY, source varchar(64),
         checkpoint varchar(128), moved_ms bigint, failure varchar(128), failed_at bigint,
-        skipped text)""";
+        skipped text, forgets integer)""";
   private static final String INSERT =
-      "INSERT INTO sierradb_models VALUES (?, ?, ?, 0, NULL, NULL, '')";
+      "INSERT INTO sierradb_models VALUES (?, ?, ?, 0, NULL, NULL, '', NULL)";
   private static final String SELECT =
       """
-      SELECT source, checkpoint, moved_ms, failure, failed_at, skipped
+      SELECT source, checkpoint, moved_ms, failure, failed_at, skipped, forgets
       FROM sierradb_models WHERE name = ?""";
   private static final String UPDATE =
       """
@@ -75,7 +75,10 @@ final class ModelTable implements AutoCloseable {
       SET checkpoint = ?, moved_ms = ?, failure = ?, failed_at = ?, skipped = ? WHERE name = ?""";
   // A rebuild passes the same checkpoints again, so the checkpoint alone doesn't identify a row.
   private static final String REPLACE =
-      UPDATE + " AND checkpoint = ? AND moved_ms = ? AND skipped = ?";
+      UPDATE + " AND checkpoint = ? AND moved_ms = ? AND skipped = ? AND COALESCE(forgets, 0) = ?";
+  private static final String FORGETS = "UPDATE sierradb_models SET forgets = 1 WHERE name = ?";
+  private static final String NO_FORGETS =
+      "UPDATE sierradb_models SET forgets = NULL WHERE name = ?";
   private static final String LOCK = "UPDATE sierradb_models SET skipped = skipped WHERE name = ?";
   private static final String TEAR =
       """
@@ -151,6 +154,7 @@ final class ModelTable implements AutoCloseable {
       update.setString(7, old.checkpoint());
       update.setLong(8, old.movedMs());
       update.setString(9, old.skipped());
+      update.setInt(10, old.forgets() ? 1 : 0);
       return update.executeUpdate() == 1;
     }
   }
@@ -161,6 +165,18 @@ final class ModelTable implements AutoCloseable {
       bind(update, next);
       return update.executeUpdate() == 1;
     }
+  }
+
+  /** Makes the row new, and admits instances without the handler {@code forget} again. */
+  boolean reset() throws SQLException {
+    boolean exists = overwrite(ModelRow.NEW);
+    execute(qualified(NO_FORGETS), name);
+    return exists;
+  }
+
+  /** Commits that only instances with the handler {@code forget} may go on. */
+  void requireForgets() throws SQLException {
+    commit(qualified(FORGETS), name);
   }
 
   /** Commits that the model is torn, unless a reset has been faster. */
@@ -206,7 +222,7 @@ final class ModelTable implements AutoCloseable {
         sql.abort(Runnable::run);
       }
     } catch (SQLException | RuntimeException e) {
-      Session.LOG.debug("{} can't abort its connection", name, e);
+      Session.LOG.debug("{} can't abort its connection: {}", name, e.getClass());
     }
   }
 
@@ -226,7 +242,7 @@ final class ModelTable implements AutoCloseable {
         address.borrowed.remove(sql); // a pool may hand it out again as soon as it is closed
       }
     } catch (SQLException e) {
-      Session.LOG.debug("{} has closed a broken connection", name, e);
+      Session.LOG.debug("{} has closed a broken connection: {}", name, e.getClass());
     }
   }
 
@@ -354,7 +370,12 @@ final class ModelTable implements AutoCloseable {
     }
     Long failedAt = rows.getObject(5) == null ? null : rows.getLong(5);
     return new ModelRow(
-        rows.getString(2), rows.getLong(3), rows.getString(4), failedAt, rows.getString(6));
+        rows.getString(2),
+        rows.getLong(3),
+        rows.getString(4),
+        failedAt,
+        rows.getString(6),
+        rows.getInt(7) == 1);
   }
 
   private void bind(PreparedStatement update, ModelRow row) throws SQLException {

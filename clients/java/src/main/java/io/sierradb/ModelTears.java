@@ -16,10 +16,12 @@ final class ModelTears {
   private static final long WRITE_MS = 1000;
   private static final long RETRY_MS = 10;
 
+  private final Session session;
   private final ModelTable.Address address;
   private final AtomicReference<IllegalStateException> due = new AtomicReference<>();
 
-  ModelTears(ModelTable.Address address) {
+  ModelTears(Session session, ModelTable.Address address) {
+    this.session = session;
     this.address = address;
   }
 
@@ -72,7 +74,10 @@ final class ModelTears {
       }
     } catch (SQLException | RuntimeException e) {
       if (due.get() != null) {
-        Session.LOG.error("the status of {} doesn't show yet that it is torn", address.name(), e);
+        Session.LOG.error(
+            "the status of {} doesn't show yet that it is torn",
+            address.name(),
+            session.redacted(e));
       }
     }
   }

@@ -6,6 +6,8 @@ import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.BooleanSupplier;
+import java.util.function.Function;
+import java.util.function.Supplier;
 
 /**
  * Reads the events of {@code $all} or a key like it in their global order, in batches, for a read
@@ -149,7 +151,7 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
     } catch (Throwable e) {
       if (!loop.cutoff.isDone()) {
         end.completeExceptionally(e);
-        Session.LOG.error("the projection of {} has ended", key, e);
+        Session.LOG.error("the projection of {} has ended", key, session.redacted(e));
       }
     }
   }
@@ -166,30 +168,36 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
       }
       if (!follows && last.isCaughtUp()) {
         if (name != null) {
-          scan(0, false); // tells the server that the last batch is done
+          throughOutage(() -> scan(0, false)); // tells the server that the last batch is done
         }
         return Optional.empty();
       }
       return Optional.of(
-          scan(Cursor.PAGE_EVENTS, last.isCaughtUp()).map(this::newsOf).orElse(List.of()));
+          throughOutage(() -> newsOf(scan(Cursor.PAGE_EVENTS, last.isCaughtUp())))
+              .orElse(List.of()));
     }
 
     private boolean isStopped() {
       return runs.isClosed() || isClientClosed.getAsBoolean();
     }
 
-    /** Reads one page. Returns nothing in an outage. */
-    private Optional<Reply> scan(int count, boolean blocks) {
+    private Reply scan(int count, boolean blocks) {
+      if (checkpoint.equals(NOW)) {
+        checkpoint = session.request("EPOSITION").unless(this::isStopped).send().text();
+      }
+      boolean needsDeletions = hasErasures || (session.secrets != null && Forgettings.areIn(key));
+      var words = new Words("ESCAN", key, "-", "+", "AFTER", checkpoint, "COUNT", count);
+      words.addIf(blocks, "BLOCK", Cursor.BLOCK_MS).add(Event.ALL_FIELDS);
+      words.addIf(needsDeletions, "DELETIONS").addIf(isWhole, "WHOLE");
+      words.addIf(name != null, "READER", name).add(selection.words());
+      Request request = session.request(words).pooled(!blocks).unless(this::isStopped);
+      return request.by(blocks ? Time.NEVER : session.deadline()).send();
+    }
+
+    /** Returns nothing in an outage. */
+    private <T> Optional<T> throughOutage(Supplier<T> requests) {
       try {
-        if (checkpoint.equals(NOW)) {
-          checkpoint = session.request("EPOSITION").unless(this::isStopped).send().text();
-        }
-        var words = new Words("ESCAN", key, "-", "+", "AFTER", checkpoint, "COUNT", count);
-        words.addIf(blocks, "BLOCK", Cursor.BLOCK_MS).add(Event.ALL_FIELDS);
-        words.addIf(hasErasures, "DELETIONS").addIf(isWhole, "WHOLE");
-        words.addIf(name != null, "READER", name).add(selection.words());
-        Request request = session.request(words).pooled(!blocks).unless(this::isStopped);
-        return Optional.of(request.by(blocks ? Time.NEVER : session.deadline()).send());
+        return Optional.of(requests.get());
       } catch (UnavailableException e) {
         if (!isStopped()) {
           if (!follows) {
@@ -202,13 +210,17 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
       }
     }
 
+    /** The checkpoint moves only after the page's further requests, so an outage loses nothing. */
     private List<Batch<E>> newsOf(Reply page) {
-      List<Batch.Item<E>> items =
-          selection.itemsOf(page.get("events").list(row -> new Event<>(row, key, codec, 0)));
+      List<Event<E>> rows = page.get("events").list(row -> new Event<>(row, key, codec, 0));
+      List<Batch.Item<E>> items = selection.itemsOf(rows);
       if (!hasErasures) {
         items.removeIf(Batch.Erasure.class::isInstance);
       }
-      checkpoint = page.get("checkpoint").text();
+      String reached = page.get("checkpoint").text();
+      List<String> forgotten = session.secrets == null ? List.of() : forgottenIn(rows, reached);
+      Opener.prepare(session, items, Time.NEVER);
+      checkpoint = reached;
       var batch =
           new Batch<>(items, last.checkpoint(), checkpoint, page.get("has_more").number() == 0);
       if (!last.checkpoint().equals(NOW)
@@ -217,7 +229,16 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
         return List.of();
       }
       last = batch;
-      return List.of(batch);
+      return List.of(forgotten.isEmpty() ? batch : batch.withForgotten(forgotten));
+    }
+
+    private List<String> forgottenIn(List<Event<E>> rows, String reached) {
+      Function<Words, Reply> ask =
+          scan -> session.request(scan).unless(this::isStopped).by(session.deadline()).send();
+      return Forgettings.between(key, rows, checkpoint, reached, ask).stream()
+          .map(Forgettings::subjectOf)
+          .distinct()
+          .toList();
     }
   }
 }

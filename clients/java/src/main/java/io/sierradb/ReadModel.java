@@ -15,9 +15,9 @@ import java.util.concurrent.CompletableFuture;
  * event takes effect once, however many processes start the model. Each setter changes this object,
  * and returns it. After the setters, any thread may use it.
  *
- * <p>The handlers {@code setup}, {@code apply} and {@code erase} run within a transaction that they
- * must not end. They may run again, so they must change only this database, through the connection
- * that they get. If one throws, it is retried, and all later events wait.
+ * <p>The handlers {@code setup}, {@code apply}, {@code erase} and {@code forget} run within a
+ * transaction that they must not end. They may run again, so they must change only this database,
+ * through the connection that they get. If one throws, it is retried, and all later events wait.
  *
  * <p>A process that doesn't start the model needs no handlers, but the same key and filters. A
  * position is an event's place in the store's global order.
@@ -37,7 +37,7 @@ public final class ReadModel<E> implements AutoCloseable {
     void run(Connection sql) throws Exception;
   }
 
-  /** Changes the tables for an event or an erasure. */
+  /** Changes the tables for an event, an erasure or a forgotten subject. */
   @FunctionalInterface
   public interface ItemHandler<T> {
     void handle(Connection sql, T item) throws Exception;
@@ -61,6 +61,7 @@ public final class ReadModel<E> implements AutoCloseable {
   private Setup setup;
   private ItemHandler<Event<E>> apply;
   private ItemHandler<Batch.Erasure<E>> erase;
+  private ItemHandler<String> forget;
   private final Loops runs = new Loops();
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
 
@@ -128,6 +129,16 @@ public final class ReadModel<E> implements AutoCloseable {
   }
 
   /**
+   * The handler clears a forgotten subject's {@link Personal} values, after the batch's items and
+   * whatever the filters. It may find no rows. A client with a secret requires it. Once it has
+   * started, instances without it are refused until {@link #reset}.
+   */
+  public ReadModel<E> forget(ItemHandler<String> handler) {
+    forget = Objects.requireNonNull(handler, "forget");
+    return this;
+  }
+
+  /**
    * Runs the model in the background, which keeps the JVM alive. Throws if it can't use the SQL
    * database now, or if a model of this name was built with another key or filter.
    */
@@ -136,11 +147,19 @@ public final class ReadModel<E> implements AutoCloseable {
       String missing = setup == null ? "setup" : apply == null ? "apply" : "erase";
       throw new IllegalStateException(name + " can't start without the handler " + missing);
     }
+    if (forget == null && session.hasSecret()) {
+      throw new IllegalStateException(
+          name + " can't start without the handler forget, because its client has a secret");
+    }
+    if (forget != null && session.secrets == null) {
+      throw new IllegalStateException(
+          name + " has the handler forget, so its client needs secrets, if only an empty list");
+    }
     if (runs.isClosed()) {
       throw new IllegalStateException(name + " is closed: start a new ReadModel");
     }
-    var settings = new ModelRun.Settings<>(feed(), address(), setup, apply, erase);
-    ModelTable table = ModelRun.connect(settings.address());
+    var settings = new ModelRun.Settings<>(feed(), address(), setup, apply, erase, forget);
+    ModelTable table = ModelRun.connect(settings);
     try {
       Loop loop = session.beginLoop(runs, true);
       var run = new ModelRun<>(settings, loop, table);
@@ -222,7 +241,7 @@ public final class ReadModel<E> implements AutoCloseable {
 
   /** Rebuilds the tables in place: the instances run {@code setup}, and begin at the start. */
   public void reset() throws SQLException {
-    change((table, row) -> table.overwrite(ModelRow.NEW));
+    change((table, row) -> table.reset());
   }
 
   /** Returns a future that completes when a started model has ended, and has its exception. */

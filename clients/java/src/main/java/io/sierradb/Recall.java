@@ -86,7 +86,8 @@ final class Recall {
           "only a command that has stored events, now or before, can return them");
     }
     var rows = new Recall(session, position, Long.MAX_VALUE, session::deadline).find(scope);
-    return rows.values().stream().map(row -> new Event<>(row, scope, codec, 0)).toList();
+    var events = rows.values().stream().map(row -> new Event<>(row, scope, codec, 0)).toList();
+    return Opener.prepare(session, events, Time.NEVER);
   }
 
   /**

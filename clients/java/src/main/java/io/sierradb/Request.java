@@ -259,7 +259,7 @@ final class Request {
     try {
       session.hooks.onRequest(commands.get(0).name(), node.address, time, error);
     } catch (RuntimeException e) {
-      Session.LOG.error("the hook onRequest has failed", e);
+      Session.LOG.error("the hook onRequest has failed", session.redacted(e));
     }
   }
 

@@ -1,5 +1,6 @@
 package io.sierradb;
 
+import io.sierradb.internal.Redaction;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
@@ -7,6 +8,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.BooleanSupplier;
 import java.util.stream.Stream;
@@ -28,6 +30,9 @@ final class Session {
   final long timeoutMs;
   final Loops loops = new Loops();
 
+  /** It is null unless the application has set it, if only to an empty list. */
+  final transient List<byte[]> secrets;
+
   /** The JDBC connections that the client's read models are using. No two may share one. */
   final Set<Object> sqlConnections = ConcurrentHashMap.newKeySet();
 
@@ -40,6 +45,21 @@ final class Session {
     router = new Router(options);
     hooks = options.hooks;
     timeoutMs = options.timeoutMs;
+    secrets = options.secrets;
+  }
+
+  boolean hasSecret() {
+    return secrets != null && !secrets.isEmpty();
+  }
+
+  /** Returns what may be logged or stored of an exception. */
+  Throwable redacted(Throwable thrown) {
+    return hasSecret() && thrown != null ? Redaction.of(thrown) : thrown;
+  }
+
+  /** Calls a hook that sees the application's exceptions, and tells it whether to redact them. */
+  <T> T inHook(Callable<T> hook) throws Exception {
+    return hasSecret() ? Redaction.IN_HOOK.with(true, hook::call) : hook.call();
   }
 
   /** Returns the deadline of a call that begins now. */

@@ -5,6 +5,8 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import com.google.gson.JsonElement;
 import com.google.gson.JsonParser;
 import io.sierradb.Loader.Read;
+import io.sierradb.internal.Forms;
+import io.sierradb.internal.Readings;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -69,6 +71,11 @@ record SnapshotCache<S, E>(
    * changed it.
    */
   boolean offer(Folded<S, E> folded) {
+    if (folded.applied.isSealed()) {
+      session.warnOnce(
+          unstoredBecause("its events have personal fields, which it would keep plain"));
+      return true;
+    }
     if (folded.applied.events().size() < options.every()) {
       return true;
     }
@@ -81,7 +88,13 @@ record SnapshotCache<S, E>(
   private Optional<byte[]> checkedPayload(S state) {
     String why = "would come back from JSON as another one";
     try {
-      Optional<byte[]> json = options.dumpChecked(state);
+      var readings = new Readings();
+      Optional<byte[]> json = readings.during(() -> options.dumpChecked(state));
+      if (!readings.isEmpty() || json.filter(Forms::hasReservedName).isPresent()) {
+        session.warnOnce(
+            unstoredBecause("its state has personal fields, which it would keep plain"));
+        return Optional.empty();
+      }
       if (json.isPresent()) {
         return json;
       }
@@ -89,10 +102,14 @@ record SnapshotCache<S, E>(
       why = "can't be dumped and loaded (" + causeOf(e) + ")";
     }
     session.warnOnce(
-        "a snapshot of the schema '%s' isn't stored, because its state %s: make it a record"
-                .formatted(options.schema(), why)
-            + " that declares the exact types of its parts");
+        unstoredBecause("its state " + why)
+            + ": make it a record that declares the exact types of its parts");
     return Optional.empty();
+  }
+
+  private String unstoredBecause(String reason) {
+    return "a snapshot of the schema '%s' isn't stored, because %s"
+        .formatted(options.schema(), reason);
   }
 
   private void store(byte[] json, Read<E> read) {

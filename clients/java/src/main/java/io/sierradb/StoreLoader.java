@@ -64,7 +64,7 @@ final class StoreLoader<E> implements Loader<E> {
     do {
       Read<E> before = confirms() ? earlier.get(range) : null;
       read = before == null ? read(source, after) : join(before, read(source, before.last()));
-      earlier.put(range, read);
+      earlier.put(range, read.isSealed() ? null : read); // no try may use an earlier one's keys
       contention.note(source, read.lastEvent().map(Event::position).orElse(0L));
     } while (contention.takeTurnIfContended(source, deadline));
     return read;
@@ -82,6 +82,7 @@ final class StoreLoader<E> implements Loader<E> {
     cursor.last = after;
     cursor.deadline = deadline;
     cursor.withState = true;
+    cursor.fetchesKeys = true;
     cursor.isLinearizable = contention == null || conflicts > 0 || contention.hasQueued();
     return new Read<>(cursor.rest(), cursor.last, cursor.state, cursor.state.get("token").text());
   }

@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.function.Predicate;
 import java.util.stream.Stream;
 
 /**
@@ -12,6 +13,9 @@ import java.util.stream.Stream;
  */
 final class Words {
   final List<byte[]> bytes = new ArrayList<>();
+
+  /** The errors that count as this command's reply, and don't fail its pipeline. */
+  Predicate<RefusedException> isTolerated = refusal -> false;
 
   Words(Object... words) {
     add(words);
@@ -36,6 +40,11 @@ final class Words {
 
   Words addIf(boolean condition, Object... words) {
     return condition ? add(words) : this;
+  }
+
+  Words tolerating(Predicate<RefusedException> errors) {
+    isTolerated = errors;
+    return this;
   }
 
   String name() {

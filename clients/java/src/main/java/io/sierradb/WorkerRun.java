@@ -196,7 +196,8 @@ final class WorkerRun<E> {
         Time.await(loop.stop, Time.now() + Cursor.BLOCK_MS);
         return;
       }
-      Session.LOG.error("the worker of {} has ended", settings.group(), e);
+      Session.LOG.error(
+          "the worker of {} has ended", settings.group(), settings.session().redacted(e));
       failure.compareAndSet(null, e);
       loop.stop.complete(null);
     }

@@ -2,6 +2,7 @@ package io.sierradb;
 
 import io.sierradb.Backlog.Held;
 import io.sierradb.Consumer.Delivery;
+import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -93,10 +94,13 @@ final class WorkerThread<E> extends Thread {
             held.delivery.row(), settings.group().key, settings.codec(), held.delivery.count());
     boolean isAcknowledged;
     try {
+      fetchKeys(held, event);
       if (Time.now() >= held.leasedUntil) {
         worker.renew();
       }
-      isAcknowledged = !held.isLost && session.hooks.handling(event, () -> handle(held, event));
+      isAcknowledged =
+          !held.isLost
+              && session.inHook(() -> session.hooks.handling(event, () -> handle(held, event)));
     } catch (Throwable failure) {
       boolean isOutage = Session.isOutage(failure);
       if (!isOutage && !(failure instanceof RetryLaterException) && !worker.loop.cutoff.isDone()) {
@@ -111,10 +115,21 @@ final class WorkerThread<E> extends Thread {
     worker.release(held, isAcknowledged, null);
   }
 
+  /** Precedes each call of the handler. An outage here doesn't count as a failed delivery. */
+  private void fetchKeys(Held held, Event<E> event) {
+    try {
+      Opener.prepare(session, List.of(event), Time.NEVER);
+    } catch (UnavailableException e) {
+      worker.release(held, false, new RetryLaterException(Duration.ZERO));
+      throw e;
+    }
+  }
+
   /** Logs a failure, even if the application's exception fails to describe itself. */
   private void log(Event<E> event, Throwable failure) {
     try {
-      Session.LOG.error("{} has failed on {}", settings.group().name, event, failure);
+      Session.LOG.error(
+          "{} has failed on {}", settings.group().name, event, session.redacted(failure));
     } catch (RuntimeException e) {
       Session.LOG.error("{} has failed on {}: {}", settings.group(), event, failure.getClass());
     }
@@ -152,6 +167,7 @@ final class WorkerThread<E> extends Thread {
           throw conflict;
         }
         loader.retry(conflict);
+        fetchKeys(held, event);
       }
     }
   }

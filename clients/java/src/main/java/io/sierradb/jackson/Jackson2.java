@@ -19,6 +19,7 @@ import com.fasterxml.jackson.databind.module.SimpleModule;
 import com.fasterxml.jackson.datatype.jdk8.Jdk8Module;
 import com.fasterxml.jackson.datatype.jsr310.JavaTimeModule;
 import com.fasterxml.jackson.module.paramnames.ParameterNamesModule;
+import io.sierradb.Personal;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.math.BigDecimal;
@@ -35,9 +36,10 @@ import java.util.stream.Stream;
  * #readIfKnown}.
  */
 final class Jackson2 implements Json {
-  private static final ObjectMapper PLAIN = builder().build();
+  private static final ObjectMapper PLAIN = builder().addModule(new PersonalModule2()).build();
 
-  private final ObjectMapper mapper;
+  private final ObjectMapper given;
+  private volatile ObjectMapper extended;
   private final Map<Class<?>, ObjectReader> exactReaders = new ConcurrentHashMap<>();
 
   Jackson2() {
@@ -45,7 +47,23 @@ final class Jackson2 implements Json {
   }
 
   Jackson2(Object mapper) {
-    this.mapper = (ObjectMapper) mapper;
+    given = (ObjectMapper) mapper;
+  }
+
+  /**
+   * Returns a copy of the given mapper that knows Personal. The given one must not, since it may
+   * also write logs and replies. The copy is made at the first use, because an application may
+   * configure its mapper until then.
+   */
+  private ObjectMapper mapper() {
+    if (extended == null) {
+      try {
+        extended = given.copy().registerModule(new PersonalModule2());
+      } catch (IllegalStateException | UnsupportedOperationException e) {
+        extended = given; // a subclass without copy() serves all events without personal fields
+      }
+    }
+    return extended;
   }
 
   private static ObjectMapper defaultMapper() {
@@ -80,7 +98,7 @@ final class Jackson2 implements Json {
 
   @Override
   public byte[] write(Object value) {
-    return writeBy(mapper, value);
+    return writeBy(mapper(), value);
   }
 
   @Override
@@ -90,7 +108,7 @@ final class Jackson2 implements Json {
 
   @Override
   public <T> T read(byte[] json, Class<T> kind) {
-    return readBy(mapper.readerFor(kind), json);
+    return readBy(mapper().readerFor(kind), json);
   }
 
   @Override
@@ -107,7 +125,7 @@ final class Jackson2 implements Json {
   @Override
   public Object readPlain(byte[] json) {
     return readBy(
-        mapper.readerFor(Object.class).with(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS),
+        mapper().readerFor(Object.class).with(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS),
         json);
   }
 
@@ -118,6 +136,7 @@ final class Jackson2 implements Json {
     }
     return new Problem(
         known.getPath().stream()
+            .takeWhile(at -> at.getFrom() != Personal.class)
             .map(at -> "." + Objects.toString(at.getFieldName(), "" + at.getIndex()))
             .collect(Collectors.joining()),
         known.getOriginalMessage());
@@ -140,7 +159,7 @@ final class Jackson2 implements Json {
   }
 
   private ObjectReader exactReaderOf(Class<?> kind) {
-    return mapper.readerFor(kind).with(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES);
+    return mapper().readerFor(kind).with(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES);
   }
 
   /** An absent primitive is 0 or false, though a null is refused. */

@@ -1,6 +1,7 @@
 package io.sierradb.jackson;
 
 import com.fasterxml.jackson.annotation.JsonFormat;
+import io.sierradb.Personal;
 import java.math.BigDecimal;
 import java.util.Map;
 import java.util.Objects;
@@ -30,6 +31,8 @@ import tools.jackson.databind.module.SimpleModule;
  * ignored, except by {@link #readIfKnown}.
  */
 final class Jackson3 implements Json {
+  private static final ObjectMapper PLAIN = withPersonal(JsonMapper.shared());
+
   final ObjectMapper mapper;
   private final Map<Class<?>, ObjectReader> exactReaders = new ConcurrentHashMap<>();
 
@@ -38,7 +41,14 @@ final class Jackson3 implements Json {
   }
 
   Jackson3(Object mapper) {
-    this.mapper = (ObjectMapper) mapper;
+    this.mapper = withPersonal((ObjectMapper) mapper);
+  }
+
+  /** Returns a copy that knows Personal. The given mapper must not, as in {@link Jackson2}. */
+  private static ObjectMapper withPersonal(ObjectMapper given) {
+    ObjectMapper copy = given.rebuild().addModule(new PersonalModule3()).build();
+    // The copy of a subclass would lose its overrides.
+    return copy.getClass() == given.getClass() ? copy : given;
   }
 
   private static ObjectMapper defaultMapper() {
@@ -66,7 +76,7 @@ final class Jackson3 implements Json {
 
   @Override
   public byte[] writePlain(Object value) {
-    return JsonMapper.shared().writeValueAsBytes(value);
+    return PLAIN.writeValueAsBytes(value);
   }
 
   @Override
@@ -98,6 +108,7 @@ final class Jackson3 implements Json {
     }
     return new Problem(
         known.getPath().stream()
+            .takeWhile(at -> at.from() != Personal.class)
             .map(at -> "." + Objects.toString(at.getPropertyName(), "" + at.getIndex()))
             .collect(Collectors.joining()),
         known.getOriginalMessage());

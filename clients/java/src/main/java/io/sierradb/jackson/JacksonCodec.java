@@ -35,7 +35,8 @@ public final class JacksonCodec<E> implements Codec<E> {
   }
 
   public static <E> JacksonCodec<E> of(Class<E> sealed, ObjectMapper mapper) {
-    return new JacksonCodec<>(mapper, new JsonCodec<>(sealed, new Jackson3(mapper), false));
+    var json = new Jackson3(mapper);
+    return new JacksonCodec<>(json.mapper, new JsonCodec<>(sealed, json, false));
   }
 
   /** Returns a codec that also turns the JSON of this schema version, from 1, into the next. */

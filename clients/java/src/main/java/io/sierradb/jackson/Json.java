@@ -2,7 +2,10 @@ package io.sierradb.jackson;
 
 /** What the codecs need of Jackson 2 or 3. Its methods throw only unchecked exceptions. */
 interface Json {
-  /** Why JSON couldn't be read, and where: the path has a dot before each name. */
+  /**
+   * Why JSON couldn't be read, and where: the path has a dot before each name. It ends at a
+   * personal field, since the keys of a map within that are personal too.
+   */
   record Problem(String path, String text) {}
 
   /** Prefers Jackson 3, unless the application lacks it or a part of it. */

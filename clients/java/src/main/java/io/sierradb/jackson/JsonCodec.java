@@ -3,7 +3,12 @@ package io.sierradb.jackson;
 import com.fasterxml.jackson.annotation.JsonTypeName;
 import io.sierradb.Codec;
 import io.sierradb.Payload;
+import io.sierradb.Personal;
 import io.sierradb.Snapshots;
+import io.sierradb.internal.Forms;
+import io.sierradb.internal.Readings;
+import io.sierradb.internal.Refusal;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
@@ -28,6 +33,9 @@ import org.slf4j.LoggerFactory;
  * turn one version's JSON into the next. Encoding writes the version that {@link #writing} has
  * chosen, through a downcaster if that isn't the newest. So a new release can keep writing what the
  * instances of the old one read.
+ *
+ * <p>A {@link Personal} field reaches an upcaster as the map of its open form, and a downcaster as
+ * a Personal of plain values. Both may return a Personal.
  */
 public final class JsonCodec<E> implements Codec<E> {
   private static final byte[] NO_FIELDS = {'{', '}'};
@@ -88,10 +96,22 @@ public final class JsonCodec<E> implements Codec<E> {
     return with(schemaOf(kind).writing(version, null));
   }
 
-  /** Returns a codec that writes an older schema version, which it makes of the newest. */
+  /**
+   * Returns a codec that writes an older schema version, which it makes of the newest. The
+   * downcaster may move or drop a Personal, but an event is refused if it reads a value.
+   */
   public JsonCodec<E> writing(
       Class<? extends E> kind, int version, UnaryOperator<Map<String, Object>> downcaster) {
-    return with(schemaOf(kind).writing(version, onJson(downcaster)));
+    return with(schemaOf(kind).writing(version, onPersonals(kind, downcaster, false)));
+  }
+
+  /**
+   * Does the same with a downcaster that may read personal values, and so store them plain, where
+   * {@code forget} won't remove them. It warns once.
+   */
+  public JsonCodec<E> writingPlain(
+      Class<? extends E> kind, int version, UnaryOperator<Map<String, Object>> downcaster) {
+    return with(schemaOf(kind).writing(version, onPersonals(kind, downcaster, true)));
   }
 
   /** Returns a codec that reads the events of this other type as the class, too. */
@@ -138,11 +158,10 @@ public final class JsonCodec<E> implements Codec<E> {
                   .formatted(type, version)
               + ": choose the version with JsonCodec.writing");
     }
-    var trip = new RoundTrip(json);
-    byte[] newest = trip.write(type, event);
-    byte[] bytes = schema.downcaster() == null ? newest : schema.downcaster().apply(newest);
+    var trip = new RoundTrip(json, new Readings());
+    byte[] bytes = write(trip, schema, event);
     if (readsBack) {
-      check(trip, type, event, schema.upcast(bytes, version));
+      Readings.uncounted(() -> check(trip, type, event, schema.upcast(bytes, version)));
     }
     return new Payload(type, version, bytes);
   }
@@ -155,14 +174,18 @@ public final class JsonCodec<E> implements Codec<E> {
     }
     byte[] stored = payload.bytes().length == 0 ? NO_FIELDS : payload.bytes();
     byte[] bytes = schema.upcast(stored, payload.schemaVersion());
-    // This gives null if the JSON has a name that the class doesn't know.
-    E event = json.readIfKnown(bytes, schema.kind());
-    if (event == null) {
-      event = json.read(bytes, schema.kind());
-      findRenaming(payload.type(), bytes, event)
-          .ifPresent(found -> doubt(found + ": add an upcaster, or @JsonIgnoreProperties"));
+    // In other events, the reserved names are ordinary ones, unless they meet a Personal.
+    boolean hasForms =
+        Forms.OF_SEALED_EVENT.get() != null || payload.schemaVersion() < schema.newest();
+    int forms = hasForms && Forms.mayBeIn(bytes) ? Forms.in(bytes).all().size() : 0;
+    try {
+      return Optional.of(read(payload.type(), schema.kind(), bytes, forms));
+    } catch (RuntimeException e) {
+      if (e instanceof Refusal || !Forms.hasReservedName(bytes)) {
+        throw e;
+      }
+      throw PersonalJson.refusalOf(payload.type() + json.problemOf(e).path(), "can't be read", e);
     }
-    return Optional.of(event);
   }
 
   @Override
@@ -188,10 +211,44 @@ public final class JsonCodec<E> implements Codec<E> {
     return with(schemaOf(kind).withUpcaster(from, upcaster));
   }
 
+  /** Returns the bytes of the written version. The client counts the readings that made them. */
+  private byte[] write(RoundTrip trip, Schema<E> schema, E event) {
+    byte[] newest = trip.write(schema.writtenType(), event);
+    if (schema.downcaster() == null) {
+      trip.readings.passOn();
+      return newest;
+    }
+    trip.readings.match(schema.writtenType(), newest);
+    return schema.downcaster().apply(newest);
+  }
+
+  /** Each of the forms must become a Personal, unless the class drops its field. */
+  private E read(String type, Class<? extends E> kind, byte[] bytes, int forms) {
+    var fields = new ArrayList<Personal<?>>();
+    // This gives null if the JSON has a name that the class doesn't know.
+    E known = PersonalJson.collecting(fields, () -> json.readIfKnown(bytes, kind));
+    E event = known != null ? known : PersonalJson.collecting(fields, () -> json.read(bytes, kind));
+    if (fields.size() < forms) {
+      PersonalJson.checkTyped(type, json.readPlain(bytes), PersonalJson.review(json, event));
+    }
+    if (known == null) {
+      findRenaming(type, bytes, event)
+          .map(found -> found + ": add an upcaster, or @JsonIgnoreProperties")
+          .ifPresent(
+              text -> {
+                if (isStrict && forms > 0) {
+                  throw new Refusal(text);
+                }
+                doubt(text);
+              });
+    }
+    return event;
+  }
+
   /** A reader needn't be able to write its events: a getter may throw for an absent field. */
   private Optional<String> findRenaming(String type, byte[] bytes, E event) {
     try {
-      return Renamings.find(type, json.readPlain(bytes), json.readPlain(json.write(event)));
+      return Renamings.find(type, json.readPlain(bytes), PersonalJson.review(json, event));
     } catch (RuntimeException e) {
       return Optional.of(
           "%s has an unknown field, and its %s can't be written to look for a renamed one"
@@ -206,7 +263,7 @@ public final class JsonCodec<E> implements Codec<E> {
       if (isStrict) {
         throw loss;
       }
-      new LenientRoundTrip(json).check(type, event, bytes);
+      new LenientRoundTrip(json, trip.readings).check(type, event, bytes);
       doubt(
           type
               + " is stored, but its annotations or the mapper change it. If that is intended,"
@@ -221,17 +278,43 @@ public final class JsonCodec<E> implements Codec<E> {
   }
 
   private UnaryOperator<byte[]> onJson(UnaryOperator<Map<String, Object>> convert) {
+    return bytes -> json.writePlain(convert.apply(fieldsOf(json.readPlain(bytes))));
+  }
+
+  /** A downcaster that reads no value can't copy one. Writing its result reads each value once. */
+  private UnaryOperator<byte[]> onPersonals(
+      Class<?> kind, UnaryOperator<Map<String, Object>> downcaster, boolean isPlain) {
+    String name = "the downcaster of " + kind.getSimpleName();
     return bytes -> {
-      var fields = new LinkedHashMap<String, Object>();
-      ((Map<?, ?>) json.readPlain(bytes)).forEach((name, item) -> fields.put("" + name, item));
-      return json.writePlain(convert.apply(fields));
+      if (!(PersonalJson.withPersonals(json.readPlain(bytes)) instanceof Map<?, ?> newest)) {
+        throw new Refusal(name + " needs an event that is written as an object of fields");
+      }
+      var readings = new Readings();
+      Map<String, Object> older = readings.during(() -> downcaster.apply(fieldsOf(newest)));
+      if (!readings.isEmpty()) {
+        if (!isPlain) {
+          throw new Refusal(name + " reads a personal value: to store it plain, use writingPlain");
+        }
+        warnOnce(name + " stores personal values plain, so forget won't remove them");
+      }
+      return json.writePlain(older);
     };
+  }
+
+  private static Map<String, Object> fieldsOf(Object plain) {
+    var fields = new LinkedHashMap<String, Object>();
+    ((Map<?, ?>) plain).forEach((name, item) -> fields.put("" + name, item));
+    return fields;
   }
 
   private void doubt(String text) {
     if (isStrict) {
       throw new IllegalStateException(text);
     }
+    warnOnce(text);
+  }
+
+  private void warnOnce(String text) {
     if (warnings.size() < WARNINGS_MAX && warnings.add(text)) {
       LoggerFactory.getLogger("io.sierradb").warn("{}", text);
     }

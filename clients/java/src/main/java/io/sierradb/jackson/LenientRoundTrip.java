@@ -3,6 +3,7 @@ package io.sierradb.jackson;
 import com.fasterxml.jackson.annotation.JsonFormat;
 import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
+import io.sierradb.internal.Readings;
 import java.lang.annotation.Annotation;
 import java.lang.reflect.AnnotatedElement;
 import java.lang.reflect.Field;
@@ -23,8 +24,8 @@ final class LenientRoundTrip extends RoundTrip {
   private static final Json PLAIN =
       new Jackson3(new Jackson3().mapper.rebuild().disable(MapperFeature.USE_ANNOTATIONS).build());
 
-  LenientRoundTrip(Json json) {
-    super(json);
+  LenientRoundTrip(Json json, Readings readings) {
+    super(json, readings);
   }
 
   @Override
@@ -63,7 +64,7 @@ final class LenientRoundTrip extends RoundTrip {
   }
 
   private static boolean keeps(Json json, Object value) {
-    var trip = new RoundTrip(json);
+    var trip = new RoundTrip(json, new Readings());
     try {
       trip.check("", value, trip.write("", value));
       return true;

@@ -1,5 +1,6 @@
 package io.sierradb.jackson;
 
+import io.sierradb.internal.Forms;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -23,6 +24,10 @@ final class Renamings {
     }
     if (!(stored instanceof Map<?, ?> ours && decoded instanceof Map<?, ?> theirs)) {
       return Optional.empty();
+    }
+    if (PersonalJson.isTyped(theirs)) { // the names within a value may be personal
+      return find(path, ours.get(Forms.VALUE), theirs.get(Forms.VALUE))
+          .map(found -> path + " lacks a field, and has an unknown one");
     }
     List<?> unknown = ours.keySet().stream().filter(name -> !theirs.containsKey(name)).toList();
     List<?> absent =

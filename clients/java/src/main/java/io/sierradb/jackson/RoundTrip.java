@@ -1,6 +1,9 @@
 package io.sierradb.jackson;
 
 import com.fasterxml.jackson.annotation.JsonIgnore;
+import io.sierradb.Personal;
+import io.sierradb.internal.Readings;
+import io.sierradb.internal.Refusal;
 import java.lang.reflect.Array;
 import java.lang.reflect.Field;
 import java.lang.reflect.Modifier;
@@ -26,19 +29,23 @@ import java.util.stream.IntStream;
  */
 sealed class RoundTrip permits LenientRoundTrip {
   final Json json;
+
+  /** The personal values that {@link #write} has read. If there are any, errors quote nothing. */
+  final Readings readings;
+
   // The objects whose fields are being compared. A part may refer back to its owner.
   private final Set<Object> owners = Collections.newSetFromMap(new IdentityHashMap<>(0));
 
-  RoundTrip(Json json) {
+  RoundTrip(Json json, Readings readings) {
     this.json = json;
+    this.readings = readings;
   }
 
   byte[] write(String type, Object event) {
     try {
-      return json.write(event);
+      return readings.during(() -> json.write(event));
     } catch (RuntimeException e) {
-      Json.Problem problem = json.problemOf(e);
-      throw refusal(type + problem.path(), "can't be written (" + problem.text() + ")", e);
+      throw failure(type, "can't be written", e);
     }
   }
 
@@ -50,9 +57,15 @@ sealed class RoundTrip permits LenientRoundTrip {
     try {
       return json.read(bytes, kind);
     } catch (RuntimeException e) {
-      Json.Problem problem = json.problemOf(e);
-      throw refusal(path + problem.path(), "couldn't be read again (" + problem.text() + ")", e);
+      throw failure(path, "couldn't be read again", e);
     }
+  }
+
+  private IllegalArgumentException failure(String path, String what, RuntimeException thrown) {
+    Json.Problem problem = json.problemOf(thrown);
+    return readings.isEmpty()
+        ? refusal(path + problem.path(), what + " (" + problem.text() + ")", thrown)
+        : PersonalJson.refusalOf(path + problem.path(), what, thrown);
   }
 
   private void compare(String path, Object given, Object back) {
@@ -63,6 +76,8 @@ sealed class RoundTrip permits LenientRoundTrip {
       compare(path, ours.orElse(null), theirs.orElse(null));
     } else if (given == null || back == null) {
       refuseUnless(back != null, path); // a reader may put a default in the place of a null
+    } else if (given instanceof Personal<?> ours) {
+      comparePersonal(path, ours, back);
     } else if (given instanceof Map<?, ?> ours && back instanceof Map<?, ?> theirs) {
       compareMaps(path, ours, theirs);
     } else if (hasItems(given) && hasItems(back)) {
@@ -89,6 +104,19 @@ sealed class RoundTrip permits LenientRoundTrip {
   /** Tells whether the comparison skips this field of an object of the class {@code owner}. */
   boolean isLeftOut(Field field, Class<?> owner) {
     return field.isAnnotationPresent(JsonIgnore.class);
+  }
+
+  /** The path within a value stays out of the error, since it may have a map's keys. */
+  private void comparePersonal(String path, Personal<?> given, Object back) {
+    if (!(back instanceof Personal<?> theirs)) {
+      throw new Refusal(path + " wouldn't come back as a Personal: declare its type as Personal");
+    }
+    refuseUnless(given.subject().equals(theirs.subject()), path);
+    try {
+      compare(path, given.value(), theirs.value());
+    } catch (RuntimeException loss) {
+      refuseUnless(false, path);
+    }
   }
 
   /** The keys of a map without a type come back as strings. */

@@ -1,6 +1,7 @@
 package io.sierradb.opentelemetry;
 
 import io.opentelemetry.api.OpenTelemetry;
+import io.opentelemetry.api.common.Attributes;
 import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.api.trace.SpanBuilder;
 import io.opentelemetry.api.trace.SpanKind;
@@ -13,6 +14,7 @@ import io.opentelemetry.context.propagation.TextMapGetter;
 import io.sierradb.Event;
 import io.sierradb.Hooks;
 import io.sierradb.RetryLaterException;
+import io.sierradb.internal.Redaction;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.Callable;
@@ -26,7 +28,8 @@ import java.util.regex.Pattern;
  *
  * <p>A decision is a call of {@code Client.decide}, and a handler is the function that a consumer
  * group's worker calls for each event. The trace context travels in the events' metadata. A handler
- * throws RetryLaterException to postpone its event, which is no error of its span.
+ * throws RetryLaterException to postpone its event, which is no error of its span. For a client
+ * with a secret, spans lack the messages of the application's exceptions.
  */
 public class TracingHooks implements Hooks {
   private static final Pattern CATEGORY = Pattern.compile("(?:\\{[-\\p{XDigit}]{36}})?([^-:{]*)");
@@ -82,7 +85,14 @@ public class TracingHooks implements Hooks {
       return next.call();
     } catch (Exception | Error e) {
       if (!(e instanceof RetryLaterException)) {
-        span.recordException(e).setAttribute("error.type", e.getClass().getName());
+        String type = e.getClass().getName();
+        if (Redaction.IN_HOOK.get() == null) {
+          span.recordException(e);
+        } else {
+          span.recordException(
+              Redaction.of(e), Attributes.builder().put("exception.type", type).build());
+        }
+        span.setAttribute("error.type", type);
         span.setStatus(StatusCode.ERROR);
       }
       throw e;

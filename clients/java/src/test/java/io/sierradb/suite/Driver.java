@@ -15,7 +15,6 @@ import io.opentelemetry.sdk.trace.SdkTracerProvider;
 import io.opentelemetry.sdk.trace.export.SimpleSpanProcessor;
 import io.sierradb.AppendOptions;
 import io.sierradb.Client;
-import io.sierradb.Codec;
 import io.sierradb.CommandId;
 import io.sierradb.Decider;
 import io.sierradb.Erased;
@@ -219,6 +218,7 @@ public final class Driver {
                 .map(Values::spanOf)
                 .toList();
         case "cancel" -> db.cancel(first());
+        case "forget" -> db.forget(first());
         case "erase" ->
             second()
                 .map(versions -> db.erase(first(), list(versions, Values::number)))
@@ -255,7 +255,8 @@ public final class Driver {
       flag("routes").ifPresent(builder::routes);
       option("idle_timeout").map(Values::duration).ifPresent(builder::idleTimeout);
       flag("tracing").ifPresent(traces -> builder.hooks(tracing()));
-      var db = builder.build(Codec.RAW);
+      option("secrets").map(secrets -> list(secrets, Values::bytes)).ifPresent(builder::secrets);
+      var db = builder.build(new Drafts());
       clients.put(request.get("client"), db);
       option("release")
           .ifPresent(
@@ -352,7 +353,7 @@ public final class Driver {
           projection.iterator(),
           batch ->
               object(
-                  "$ items after checkpoint full_checkpoint is_caught_up",
+                  "$ items after checkpoint full_checkpoint is_caught_up forgotten",
                   "Batch",
                   batch.items(),
                   args.path(1).isString()
@@ -360,7 +361,8 @@ public final class Driver {
                       : Long.valueOf(batch.after().split("@")[0]),
                   batch.position(),
                   batch.checkpoint(),
-                  batch.isCaughtUp()));
+                  batch.isCaughtUp(),
+                  batch.forgotten()));
     }
 
     void work(Client<Payload> db) {

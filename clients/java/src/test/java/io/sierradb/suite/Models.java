@@ -84,7 +84,7 @@ final class Models {
     JsonNode definition = definitions.get(args.get(0));
     ReadModel<Payload> model = modelOf(db, definition);
     switch (method) {
-      case "model_run" -> run(model, definition.at("/options/handlers").asBoolean(true), exchange);
+      case "model_run" -> run(model, definition.get("options"), exchange);
       case "model_skip" -> model.skip(number(args.get(1)));
       case "model_reset" -> model.reset();
       case "model_status" -> {
@@ -112,13 +112,16 @@ final class Models {
     return model;
   }
 
-  private static void run(ReadModel<Payload> model, boolean hasHandlers, Exchange suite)
+  private static void run(ReadModel<Payload> model, JsonNode options, Exchange suite)
       throws Exception {
-    if (hasHandlers) {
+    if (options.path("handlers").asBoolean(true)) {
       model
           .setup(sql -> take(suite.ask(List.of("setup")), sql, null))
           .apply((sql, event) -> take(suite.ask(List.of("apply", event)), sql, event))
           .erase((sql, erasure) -> take(suite.ask(List.of("erase", erasure)), sql, null));
+    }
+    if (options.path("forgets").asBoolean(false)) {
+      model.forget((sql, subject) -> take(suite.ask(List.of("forget", subject)), sql, null));
     }
     model.start();
     suite.aborted().thenRunAsync(model::close, task -> new Thread(task).start()); // it waits

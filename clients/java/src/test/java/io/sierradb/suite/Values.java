@@ -10,6 +10,7 @@ import io.sierradb.DecodingException;
 import io.sierradb.Erased;
 import io.sierradb.Event;
 import io.sierradb.Filter;
+import io.sierradb.ForgottenException;
 import io.sierradb.Group;
 import io.sierradb.Metadata;
 import io.sierradb.MissingEventsException;
@@ -21,6 +22,7 @@ import io.sierradb.RefusedException;
 import io.sierradb.RestoredException;
 import io.sierradb.UnavailableException;
 import io.sierradb.UnknownOutcomeException;
+import io.sierradb.internal.Refusal;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.Arrays;
@@ -34,7 +36,6 @@ import java.util.function.Function;
 import java.util.stream.LongStream;
 import java.util.stream.Stream;
 import tools.jackson.core.json.JsonWriteFeature;
-import tools.jackson.core.type.TypeReference;
 import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.json.JsonMapper;
 
@@ -86,23 +87,38 @@ final class Values {
     if (value instanceof Event<?> it) {
       var fields = new LinkedHashMap<String, Object>();
       it.fields().forEach((name, bytes) -> fields.put(name, encode(bytes)));
-      return object(
-          "$ stream version position type payload metadata tags id timestamp due fields deliveries",
-          "Event",
-          it.stream(),
-          it.version(),
-          it.position(),
-          it.type(),
-          it.payload().bytes(),
-          it.metadata().bytes(),
-          it.tags(),
-          it.id(),
-          it.timestamp().toEpochMilli(),
-          it.due(),
-          fields,
-          it.deliveries());
+      var event =
+          object(
+              "$ stream version position type payload metadata tags id timestamp due fields deliveries",
+              "Event",
+              it.stream(),
+              it.version(),
+              it.position(),
+              it.type(),
+              it.payload().bytes(),
+              it.metadata().bytes(),
+              it.tags(),
+              it.id(),
+              it.timestamp().toEpochMilli(),
+              it.due(),
+              fields,
+              it.deliveries());
+      if (it.metadata().asMap().containsKey("sealed_version")) {
+        addData(event, it);
+      }
+      return event;
     }
     return value;
+  }
+
+  private static void addData(Map<String, Object> line, Event<?> event) {
+    try {
+      line.put("data", Drafts.dataOf((Payload) event.data().orElseThrow()));
+    } catch (DecodingException e) {
+      Map<String, Object> error = errorOf(e);
+      error.put("message", e + ", caused by " + e.getCause());
+      line.put("data_error", error);
+    }
   }
 
   static Map<String, Object> versionsOf(Outcome<?> outcome) {
@@ -145,6 +161,9 @@ final class Values {
       return object(
           "error stream version type", "undecodable", it.stream(), it.version(), it.type());
     }
+    if (thrown instanceof ForgottenException it) {
+      return object("error subject", "forgotten", it.subject());
+    }
     var kinds =
         Map.of(
             UnavailableException.class,
@@ -152,6 +171,8 @@ final class Values {
             MissingEventsException.class,
             "missing",
             IllegalArgumentException.class,
+            "invalid",
+            Refusal.class,
             "invalid",
             IllegalStateException.class,
             "invalid");
@@ -193,7 +214,11 @@ final class Values {
   }
 
   static NewEvent<Payload> newEvent(JsonNode json) {
-    var payload = new Payload(json.get("type").asString(), bytes(json.get("payload")));
+    String type = json.get("type").asString();
+    var payload =
+        json.has("encoding")
+            ? Drafts.of(type, json.get("data"), json.get("encoding").asString())
+            : new Payload(type, bytes(json.get("payload")));
     var event =
         NewEvent.of(json.get("stream").asString(), payload).withTags(strings(json.get("tags")));
     JsonNode metadata = json.get("metadata");
@@ -203,8 +228,7 @@ final class Values {
           event.withMetadata(
               is("bytes", metadata)
                   ? Metadata.ofBytes(bytes(metadata))
-                  : Metadata.of(
-                      JSON.convertValue(metadata, new TypeReference<Map<String, Object>>() {})));
+                  : Metadata.of(Drafts.membersOf(metadata)));
     }
     if (is("datetime", due)) {
       return event.dueAt(Instant.ofEpochMilli(number(due)));

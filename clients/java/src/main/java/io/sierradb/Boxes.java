@@ -1,0 +1,72 @@
+package io.sierradb;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.nio.ByteBuffer;
+import java.security.GeneralSecurityException;
+import java.util.Base64;
+import java.util.Optional;
+import javax.crypto.AEADBadTagException;
+import javax.crypto.Cipher;
+import javax.crypto.spec.GCMParameterSpec;
+import javax.crypto.spec.SecretKeySpec;
+
+/**
+ * Makes and opens boxes. A box is the base64 of a nonce, the AES-256-GCM ciphertext and its tag.
+ * Its associated data is the subject. Keys and nonces are the first bytes of their arrays.
+ */
+final class Boxes {
+  static final int KEY_BYTES = 32;
+  static final int NONCE_BYTES = 12;
+  private static final int TAG_BYTES = 16;
+
+  private Boxes() {}
+
+  static String seal(byte[] key, String subject, byte[] nonce, byte[] text) {
+    try {
+      byte[] sealed = cipherOf(Cipher.ENCRYPT_MODE, key, subject, nonce).doFinal(text);
+      var box = ByteBuffer.allocate(NONCE_BYTES + sealed.length).put(nonce, 0, NONCE_BYTES);
+      return Base64.getEncoder().encodeToString(box.put(sealed).array());
+    } catch (GeneralSecurityException e) {
+      throw new IllegalStateException("this JVM can't encrypt with AES-256-GCM", e);
+    }
+  }
+
+  /** Returns nothing if the box is malformed, was changed, or is of another key or subject. */
+  static Optional<byte[]> open(byte[] key, String subject, String box) {
+    byte[] bytes = decode(box);
+    if (bytes.length < NONCE_BYTES + TAG_BYTES) {
+      return Optional.empty();
+    }
+    try {
+      Cipher cipher = cipherOf(Cipher.DECRYPT_MODE, key, subject, bytes);
+      return Optional.of(cipher.doFinal(bytes, NONCE_BYTES, bytes.length - NONCE_BYTES));
+    } catch (AEADBadTagException e) {
+      return Optional.empty();
+    } catch (GeneralSecurityException e) {
+      throw new IllegalStateException("this JVM can't decrypt with AES-256-GCM", e);
+    }
+  }
+
+  /** Returns no bytes unless the text is canonical. The JDK's decoder alone needs no padding. */
+  private static byte[] decode(String box) {
+    try {
+      byte[] bytes = Base64.getDecoder().decode(box);
+      return Base64.getEncoder().encodeToString(bytes).equals(box) ? bytes : new byte[0];
+    } catch (IllegalArgumentException e) {
+      return new byte[0];
+    }
+  }
+
+  /** Each box gets a new Cipher, since one refuses to encrypt with the same nonce twice. */
+  private static Cipher cipherOf(int mode, byte[] key, String subject, byte[] nonce)
+      throws GeneralSecurityException {
+    var cipher = Cipher.getInstance("AES/GCM/NoPadding");
+    cipher.init(
+        mode,
+        new SecretKeySpec(key, 0, KEY_BYTES, "AES"),
+        new GCMParameterSpec(TAG_BYTES * Byte.SIZE, nonce, 0, NONCE_BYTES));
+    cipher.updateAAD(subject.getBytes(UTF_8));
+    return cipher;
+  }
+}

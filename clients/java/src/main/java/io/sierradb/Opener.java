@@ -1,0 +1,94 @@
+package io.sierradb;
+
+import io.sierradb.internal.Forms;
+import io.sierradb.internal.Forms.Form;
+import io.sierradb.internal.Refusal;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.function.Consumer;
+
+/**
+ * Turns the sealed fields of one page's events into the open forms that their codec reads. It has
+ * the keys as they were after that page was read, so an event's values never change.
+ */
+final class Opener {
+  /** Serves the events of a test's history, and those whose data the library doesn't need. */
+  static final Opener NONE = new Opener(null, Map.of(), text -> {});
+
+  private final boolean hasSecrets;
+  private final boolean leavesSealed;
+  private final Map<String, SubjectKey> keys;
+  private final Consumer<String> warn;
+
+  private Opener(List<byte[]> secrets, Map<String, SubjectKey> keys, Consumer<String> warn) {
+    hasSecrets = secrets != null;
+    leavesSealed = hasSecrets && secrets.isEmpty();
+    this.keys = keys;
+    this.warn = warn;
+  }
+
+  /** Fetches the keys that a page's events need, if any, and gives the events their opener. */
+  static <T extends Batch.Item<?>> List<T> prepare(Session session, List<T> page, long deadline) {
+    var subjects = new LinkedHashSet<String>();
+    if (session.hasSecret()) {
+      for (T item : page) {
+        if (item instanceof Event<?> event && event.isSealed()) {
+          boxesIn(Forms.in(event.storedBytes())).forEach(form -> subjects.add(form.subject()));
+        }
+      }
+    }
+    Map<String, SubjectKey> keys =
+        subjects.isEmpty() ? Map.of() : new SubjectKeys(session).fetch(subjects, deadline);
+    var opener = new Opener(session.secrets, keys, session::warnOnce);
+    for (T item : page) {
+      if (item instanceof Event<?> event) {
+        event.opener = opener;
+      }
+    }
+    return page;
+  }
+
+  /** Returns the payload of an event that has {@code sealed_version}, as its codec gets it. */
+  Payload open(Payload stored) {
+    Forms found = Forms.in(stored.bytes());
+    if (found.hasStrayName() || found.hasNested()) {
+      throw new Refusal("one of its personal fields is malformed");
+    }
+    warnOfValues(stored, found);
+    List<Form> boxes = boxesIn(found);
+    if (boxes.isEmpty() || leavesSealed) {
+      return stored;
+    }
+    if (!hasSecrets) {
+      throw new Refusal(
+          "it has personal fields: give the client secrets, or an empty list to leave them sealed");
+    }
+    byte[] open =
+        Forms.replace(
+            stored.bytes(),
+            boxes,
+            form -> Forms.open(form.subject(), keys.get(form.subject()).open(form.box())));
+    return new Payload(stored.type(), stored.schemaVersion(), open);
+  }
+
+  /** Looks at the payload of any other event. */
+  void notice(Payload stored) {
+    if (Forms.mayBeIn(stored.bytes())) {
+      warnOfValues(stored, Forms.in(stored.bytes()));
+    }
+  }
+
+  private void warnOfValues(Payload stored, Forms found) {
+    if (found.all().stream().anyMatch(Form::hasValue)) {
+      warn.accept(
+          "an event of the type %s is stored with a plain personal value, which forget won't remove:"
+                  .formatted(stored.type())
+              + " erase it, and write such events with this library");
+    }
+  }
+
+  private static List<Form> boxesIn(Forms found) {
+    return found.all().stream().filter(Form::isSealed).toList();
+  }
+}

@@ -1,0 +1,115 @@
+package io.sierradb;
+
+import com.fasterxml.jackson.annotation.JsonValue;
+import io.sierradb.internal.Forms;
+import io.sierradb.internal.Readings;
+import io.sierradb.internal.Refusal;
+import java.util.Objects;
+import java.util.function.Supplier;
+
+/**
+ * A field of an event that belongs to one person, its subject. The client stores the value
+ * encrypted with that subject's key, so {@link Client#forget} removes it from all events at once.
+ * Printing hides the value, and a serialiser that doesn't know this class throws or omits it.
+ *
+ * <p>{@link io.sierradb.jackson.JsonCodec} handles these fields. Another codec must write UTF-8
+ * JSON, and each field as {@code {"$personal":subject,"value":value}}, with exactly one call of
+ * {@link #value} in the encoding thread. Otherwise the client refuses the event. The codec gets
+ * that form back, with null for a forgotten value. From a client with an empty list of secrets, it
+ * gets {@code {"$sealed":text}}, for {@link #sealed}.
+ */
+public final class Personal<T> {
+  /** The subject. The client refuses an event in which a serialiser has written only this field. */
+  public final String $personal;
+
+  // Serialisers skip transient fields, and also the synthetic one in which a closure has the value.
+  private final transient Supplier<T> closure;
+  private final transient String sealedText;
+
+  private Personal(String subject, T value, String sealedText) {
+    $personal = subject;
+    this.sealedText = sealedText;
+    closure =
+        new Supplier<>() {
+          @Override
+          public T get() {
+            return value;
+          }
+        };
+  }
+
+  /**
+   * Marks a value, or with null a forgotten one. The subject stays visible, so use a random id. It
+   * has 1 to 128 letters, digits or characters of <code>_.-{}</code>.
+   */
+  public static <T> Personal<T> of(String subject, T value) {
+    return new Personal<>(checkSubject(subject), value, null);
+  }
+
+  /** Lets a codec decode the text of a member {@code $sealed}. */
+  public static <T> Personal<T> sealed(String text) {
+    return new Personal<>(checkSubject(text.split(":", 2)[0]), null, text);
+  }
+
+  public String subject() {
+    return $personal;
+  }
+
+  /**
+   * Returns null if the subject is forgotten. Throws a {@link DecodingException} if the field is
+   * sealed.
+   */
+  public T value() {
+    Readings.note($personal, !isForgotten());
+    return closure.get();
+  }
+
+  /** Throws a {@link DecodingException} if the field is sealed. */
+  public boolean isForgotten() {
+    if (isSealed()) {
+      String problem = "a field of " + $personal + " is sealed: read it with the secret";
+      throw Readings.isCounting() ? new Refusal(problem) : SubjectKey.unusable($personal, problem);
+    }
+    return closure.get() == null;
+  }
+
+  /** Tells whether a client with an empty list of secrets has read it. Its value is unknown. */
+  public boolean isSealed() {
+    return sealedText != null;
+  }
+
+  @Override
+  public boolean equals(Object other) {
+    return other instanceof Personal<?> that
+        && $personal.equals(that.$personal)
+        && Objects.equals(sealedText, that.sealedText)
+        && Objects.deepEquals(closure.get(), that.closure.get());
+  }
+
+  @Override
+  public int hashCode() {
+    return $personal.hashCode();
+  }
+
+  @Override
+  public String toString() {
+    return "Personal[" + $personal + "]";
+  }
+
+  /**
+   * The message doesn't quote the subject, which may be a value that has changed places with it.
+   */
+  static String checkSubject(String subject) {
+    if (subject == null || !Forms.isSubject(subject)) {
+      throw new Refusal("a subject has 1 to 128 letters, digits or characters of _.-{}");
+    }
+    return subject;
+  }
+
+  /** Jackson calls this for a map's key, and in any mapper but a codec's. */
+  @JsonValue
+  Object refuseSerialiser() {
+    throw new Refusal(
+        "a Personal can be written only by a codec, and not as a map's key: elsewhere, use value()");
+  }
+}

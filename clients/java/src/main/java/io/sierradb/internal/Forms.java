@@ -1,0 +1,167 @@
+package io.sierradb.internal;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import io.sierradb.internal.JsonScanner.Member;
+import java.io.ByteArrayOutputStream;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Optional;
+import java.util.function.Function;
+
+/**
+ * The personal fields in a payload's bytes. A codec writes and reads the open form, {@code
+ * {"$personal":"SUBJECT","value":...}}, where null means forgotten. The store has the sealed form,
+ * {@code {"$sealed":"SUBJECT:BOX"}}. Any other use of those two names is stray. A payload that
+ * isn't UTF-8 JSON has neither forms nor stray names.
+ */
+public final class Forms {
+  /**
+   * A form lies between {@code start} and {@code end}. A sealed one has a box. An open one has the
+   * member {@code value}, unless that is null.
+   */
+  public record Form(String subject, int start, int end, String box, Member value) {
+    public boolean isSealed() {
+      return box != null;
+    }
+
+    public boolean hasValue() {
+      return value != null;
+    }
+
+    public byte[] valueIn(byte[] payload) {
+      return Arrays.copyOfRange(payload, value.valueStart(), value.end());
+    }
+  }
+
+  public static final String OPEN = "$personal";
+  public static final String VALUE = "value";
+  public static final String SEALED = "$sealed";
+
+  /** Is bound while a codec decodes an event whose metadata has {@code sealed_version}. */
+  public static final Scoped<Boolean> OF_SEALED_EVENT = new Scoped<>();
+
+  private static final byte[][] NAMES = {OPEN.getBytes(UTF_8), SEALED.getBytes(UTF_8)};
+  private static final int SUBJECT_LENGTH_MAX = 128;
+
+  private final byte[] payload;
+  private final List<Form> all = new ArrayList<>();
+  private boolean hasStrayName;
+  private boolean hasNested;
+
+  private Forms(byte[] payload) {
+    this.payload = payload;
+  }
+
+  public static Forms in(byte[] payload) {
+    var forms = new Forms(payload);
+    return JsonScanner.scan(payload, forms::visit) ? forms : new Forms(payload);
+  }
+
+  /** Returns false for most payloads without a reserved name, much faster than {@link #in}. */
+  public static boolean mayBeIn(byte[] payload) {
+    return JsonScanner.mayHaveName(payload, NAMES);
+  }
+
+  /** Tells whether the JSON has a form, or a stray name. */
+  public static boolean hasReservedName(byte[] json) {
+    if (!mayBeIn(json)) {
+      return false;
+    }
+    Forms found = in(json);
+    return found.hasStrayName || !found.all.isEmpty();
+  }
+
+  /** Tells whether a box's content is a value: JSON that is not null, and has no reserved name. */
+  public static boolean isValue(byte[] json) {
+    var found = new Forms(json);
+    return JsonScanner.scan(json, found::visit)
+        && !found.hasStrayName
+        && found.all.isEmpty()
+        && !new String(json, UTF_8).strip().equals("null");
+  }
+
+  public static boolean isSubject(String text) {
+    for (int at = 0; at < text.length(); at++) {
+      char next = text.charAt(at);
+      if (!(next < 0x80 && Character.isLetterOrDigit(next)) && "_.-{}".indexOf(next) < 0) {
+        return false;
+      }
+    }
+    return !text.isEmpty() && text.length() <= SUBJECT_LENGTH_MAX;
+  }
+
+  public static byte[] open(String subject, byte[] value) {
+    var form = new ByteArrayOutputStream();
+    form.writeBytes(("{\"$personal\":\"" + subject + "\",\"value\":").getBytes(UTF_8));
+    form.writeBytes(value);
+    form.write('}');
+    return form.toByteArray();
+  }
+
+  public static byte[] sealed(String subject, String box) {
+    return ("{\"$sealed\":\"" + subject + ":" + box + "\"}").getBytes(UTF_8);
+  }
+
+  /** Replaces these forms, which are in order and not nested, and keeps all other bytes. */
+  public static byte[] replace(byte[] payload, List<Form> forms, Function<Form, byte[]> change) {
+    var changed = new ByteArrayOutputStream(payload.length);
+    int copied = 0;
+    for (Form form : forms) {
+      changed.write(payload, copied, form.start - copied);
+      changed.writeBytes(change.apply(form));
+      copied = form.end;
+    }
+    changed.write(payload, copied, payload.length - copied);
+    return changed.toByteArray();
+  }
+
+  /** Returns the forms in the order in which they end. */
+  public List<Form> all() {
+    return all;
+  }
+
+  public boolean hasStrayName() {
+    return hasStrayName;
+  }
+
+  public boolean hasNested() {
+    return hasNested;
+  }
+
+  private void visit(int start, int end, List<Member> members) {
+    for (Member member : members) {
+      if (member.name().equals(OPEN) || member.name().equals(SEALED)) {
+        Optional<Form> form =
+            member.text(payload).map(text -> formOf(start, end, members, member, text));
+        hasStrayName |= form.isEmpty();
+        form.ifPresent(this::add);
+        return;
+      }
+    }
+  }
+
+  /** Returns null unless the object, whose member {@code mark} has this text, is a form. */
+  private Form formOf(int start, int end, List<Member> members, Member mark, String text) {
+    if (mark.name().equals(SEALED)) {
+      int colon = text.indexOf(':');
+      String subject = text.substring(0, Math.max(colon, 0));
+      return members.size() == 1 && isSubject(subject)
+          ? new Form(subject, start, end, text.substring(colon + 1), null)
+          : null;
+    }
+    if (members.size() != 2 || !isSubject(text)) {
+      return null;
+    }
+    Member value = members.get(1 - members.indexOf(mark));
+    return value.name().equals(VALUE)
+        ? new Form(text, start, end, null, value.isNull(payload) ? null : value)
+        : null;
+  }
+
+  private void add(Form form) {
+    hasNested |= !all.isEmpty() && all.get(all.size() - 1).start > form.start;
+    all.add(form);
+  }
+}

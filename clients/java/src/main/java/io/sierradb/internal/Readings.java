@@ -1,0 +1,87 @@
+package io.sierradb.internal;
+
+import java.util.ArrayList;
+import java.util.Comparator;
+import java.util.List;
+import java.util.function.Supplier;
+
+/**
+ * Counts how often personal values are read while an event is encoded. Each reading must have led
+ * to one open form in the event's bytes. Otherwise a value has gone where the client can't seal it,
+ * or a form has come from elsewhere, such as a user's input.
+ */
+public final class Readings {
+  private record Reading(String subject, boolean hasValue) {}
+
+  private static final Comparator<Reading> ORDER =
+      Comparator.comparing(Reading::subject).thenComparing(Reading::hasValue);
+  private static final Scoped<Readings> CURRENT = new Scoped<>();
+
+  private final List<Reading> noted = new ArrayList<>();
+
+  public static boolean isCounting() {
+    return CURRENT.get() != null;
+  }
+
+  public static void note(String subject, boolean hasValue) {
+    Readings current = CURRENT.get();
+    if (current != null) {
+      current.noted.add(new Reading(subject, hasValue));
+    }
+  }
+
+  /** Runs one of the library's own checks. */
+  public static void uncounted(Runnable check) {
+    new Readings()
+        .during(
+            () -> {
+              check.run();
+              return null;
+            });
+  }
+
+  /** Notes the readings of this thread's work here, and in no enclosing count. */
+  public <T> T during(Supplier<T> work) {
+    return CURRENT.with(this, work::get);
+  }
+
+  /** Adds these readings to the enclosing count. */
+  public void passOn() {
+    noted.forEach(reading -> note(reading.subject, reading.hasValue));
+  }
+
+  public boolean isEmpty() {
+    return noted.isEmpty();
+  }
+
+  /** Returns the payload's open forms, or refuses it unless they are exactly those read. */
+  public List<Forms.Form> match(String type, byte[] payload) {
+    if (noted.isEmpty() && !Forms.mayBeIn(payload)) {
+      return List.of();
+    }
+    Forms found = Forms.in(payload);
+    if (found.hasNested()) {
+      throw new Refusal(type + " has a personal field within another: mark only the outer one");
+    }
+    if (found.hasStrayName() || found.all().stream().anyMatch(Forms.Form::isSealed)) {
+      throw new Refusal(
+          type
+              + " has the reserved name $personal or $sealed. Reject it in a user's input, and"
+              + " write each Personal by JsonCodec, or as {\"$personal\":subject,\"value\":value}");
+    }
+    List<Reading> written =
+        found.all().stream().map(form -> new Reading(form.subject(), form.hasValue())).toList();
+    if (!sorted(written).equals(sorted(noted))) {
+      throw new Refusal(
+          ("%s is refused, because its readings of personal values (%d) don't match the open forms"
+                  + " in its bytes (%d). Use a Personal for each field, read its value only to write"
+                  + " its open form as UTF-8 JSON, and use a value that isn't written as null")
+              .formatted(type, noted.size(), written.size()));
+    }
+    return found.all();
+  }
+
+  private static List<Reading> sorted(List<Reading> readings) {
+    return readings.stream().sorted(ORDER).toList();
+  }
+}
