@@ -6,7 +6,7 @@
  * on deliveries, where the read parks it.
  *
  * A read must not walk all pending events each time. Each part therefore remembers a quiet prefix
- * (types.h). The next read begins behind the prefix, unless that lease or that delay has ended.
+ * (types.h). The next read begins behind the prefix, unless a lease or a delay in it has ended.
  * Changes that free an event shorten the prefix (chains.c). */
 #include "bucketd/core/groups/rules.h"
 

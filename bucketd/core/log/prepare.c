@@ -1,6 +1,6 @@
-/* Encodes and decodes the two log entries of a two-phase commit. Each record is `crc | length |
- * kind | term | body`, with the bodies that prepare.h shows. Numbers without a width there are
- * varints. The readers check bounds and ranges, but not the CRC. */
+/* Encodes and decodes the two log entries of a two-phase commit. A record has its CRC, length and
+ * kind, and then what prepare.h shows. Numbers without a width there are varints. The readers check
+ * bounds and ranges, but not the CRC. */
 #include "bucketd/core/log/prepare.h"
 
 #include "bucketd/core/log/event.h"

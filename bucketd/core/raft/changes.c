@@ -5,7 +5,7 @@
  *
  * Each step is the first of these that applies:
  *   1. Remove a voter that has lost its log, or has asked to leave.
- * 2. Add a wanted node that has caught up as a learner.
+ *   2. Add a wanted node that has caught up as a learner.
  *   3. Remove an unwanted voter, once a learner is ready or all wanted nodes vote.
  *
  * Only one CONFIG is uncommitted at a time, and only after an entry of the leader's own term is

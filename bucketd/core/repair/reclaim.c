@@ -18,8 +18,8 @@
  * - A pass is recorded only if no segment has failed. After a failure it still goes through the
  *   other segments, and the next pass plans the whole log.
  *
- * `goal` is what NOTE will record, and `done` what the last pass has. A pass with erasures
- * removes cut entries and settled prepares (`minds_cuts`), and trimmed events that may have tags
+ * `goal` is what NOTE will record, and `done` what the last pass has. A pass with erasures removes
+ * cut entries and settled prepares (`minds_cuts`), and trimmed events that may have tags
  * (`minds_tags`).
  *
  * A pass without erasures *goes back* before it rewrites a segment: it first empties the settled
@@ -164,8 +164,8 @@ static void begin_pass(struct reclaim *reclaim)
 
 /* Chooses the first segment of the scope. Trimmed events in the log's newest segment had to wait,
  * whenever they were trimmed. A pass with trims therefore plans all segments since the last such
- * pass. A pass that minds tags needs all trims since the last pass with erasures, including
- * those that passes in between have left. */
+ * pass. A pass that minds tags needs all trims since the last pass with erasures, including those
+ * that passes in between have left. */
 static void begin_scope(struct reclaim *reclaim)
 {
     struct deletions *deletions = reclaim->config.deletions;

@@ -3,7 +3,7 @@
  *
  * Each call makes one index lookup, so that the bucket's thread can rest between them. The scope
  * changes only after a lookup has succeeded, so one that must wait for the disk is repeated. Any
- * failure zeroes the scope, which makes it the whole log. */
+ * other failure zeroes the scope, which makes it the whole log. */
 #include "bucketd/core/repair/scope.h"
 
 #define NEWEST UINT64_MAX

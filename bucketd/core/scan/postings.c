@@ -60,8 +60,8 @@ bool postings_rebuilds(struct scans *scans, uint32_t part, enum err err)
            segments_rebuild(scans->segments, part, &part) == ERR_OK;
 }
 
-/* Without such an event, the result is the partition's next sequence, which is unknown with
- * `end_unknown`. */
+/* If the partition has no event from there on, the result is the partition's next sequence, which
+ * is unknown with `end_unknown`. */
 enum err postings_next_sequence(struct scans *scans, uint32_t part, uint32_t slot, uint64_t offset,
                                 bool end_unknown, uint64_t *ret_sequence)
 {

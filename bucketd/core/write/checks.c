@@ -135,8 +135,8 @@ bool checks_conditions(struct writer *writer, uint32_t link, const struct msg_ap
            ((req->flags & APPEND_DELETES) == 0 || deletes_check(writer, link, req));
 }
 
-/* The transaction may be aborted by then. The refusal waits for a proof that this replica still
- * leads. */
+/* A transaction that has missed its deadline may be aborted already. The refusal waits for a proof
+ * that this replica still leads. */
 bool checks_deadline(struct events *events, uint32_t link, const struct msg_append_req *req)
 {
     if (!stamps_is_late(events, req))
