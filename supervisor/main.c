@@ -25,6 +25,7 @@
 #include "supervisor/files/unused.h"
 #include "supervisor/node/node.h"
 #include "supervisor/operator/append.h"
+#include "supervisor/operator/buckets.h"
 #include "supervisor/operator/change.h"
 #include "supervisor/operator/config_show.h"
 #include "supervisor/operator/help.h"

@@ -1,5 +1,5 @@
 /* The commands `sierradb archive …`. Listing, removing and verifying only check their arguments,
- * and run sierradb-archived (tasks.h).
+ * and run sierradb-archived (operator/tasks.h).
  *
  * `archive restore` restores into a node that runs and is empty:
  * 1. It checks that this node is empty, and that every other node is empty too, or is named in
@@ -21,12 +21,10 @@
 #include "common/generation.h"
 #include "common/layout.h"
 #include "supervisor/backup/restore.h"
-#include "supervisor/backup/tasks.h"
+#include "supervisor/operator/tasks.h"
 #include "supervisor/files/restored.h"
 #include "supervisor/files/tree.h"
 #include "supervisor/node/datadir.h"
-#include "supervisor/node/meta.h"
-#include "supervisor/operator/buckets.h"
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/verify.h"
 
@@ -41,61 +39,14 @@ static bool check_peers(struct control_client *control, const struct member *mem
 static bool hand_over(const struct config *config, struct member *member);
 static void clean_up(const struct config *config, const struct member *member);
 
-/* Describes the node's store in `task`. Returns GENERATION_NONE if `dir` isn't a node's directory.
- */
-static uint64_t read_generation(const char *dir, struct msg_archive_task *task)
-{
-    struct meta *meta;
-    struct buf ignored = {0};
-    uint64_t generation = GENERATION_NONE;
-    if (meta_read(dir, &meta, &ignored) == ERR_OK) {
-        generation = meta->generation;
-        task->own_bucket_count = meta->bucket_count;
-        task->next_generation = meta->split.plan.next_generation;
-        task->is_plan_open = split_is_open(&meta->split);
-        meta_close(meta);
-    }
-    buf_release(&ignored);
-    return generation;
-}
-
-static bool has_url(const struct config *config)
-{
-    if (config->archive.url[0] == '\0')
-        fprintf(stderr, "sierradb: archive.url isn't set: name the node's configuration with "
-                        "--config, or set SIERRADB_ARCHIVE_URL\n");
-    return config->archive.url[0] != '\0';
-}
-
-/* A NULL `url` means the configuration's archive. */
-static int run_task(const struct options *options, const char *url, struct msg_archive_task task)
-{
-    struct config config = {0};
-    int status = task.task == ARCHIVE_TASK_VERIFY ? EXIT_USAGE : EXIT_FAILURE;
-    task.json = options_get(options, "json") != NULL;
-    if (options_load_config(options, &config) == ERR_OK &&
-        (url != NULL ? tasks_set_url(&config, url, &task.generation) : has_url(&config))) {
-        task.own_generation = url == NULL ? read_generation(config.dir, &task) : GENERATION_NONE;
-        if (task.task == ARCHIVE_TASK_REMOVE && task.own_generation == GENERATION_NONE)
-            fprintf(stderr,
-                    "sierradb: %s has no store, so that generation may be the only backup. "
-                    "Nothing was removed.\n",
-                    config.dir);
-        else
-            status = tasks_run(&config, &task);
-    }
-    config_release(&config);
-    return status;
-}
-
 int archive_list_run(const struct options *options)
 {
     if (options->words_count > 3) {
         fprintf(stderr, "sierradb: expected one URL at most; see `sierradb archive list --help`\n");
         return EXIT_USAGE;
     }
-    return run_task(options, options->words_count == 3 ? options->words[2] : NULL,
-                    (struct msg_archive_task){.task = ARCHIVE_TASK_LIST});
+    return tasks_run_command(options, options->words_count == 3 ? options->words[2] : NULL,
+                             (struct msg_archive_task){.task = ARCHIVE_TASK_LIST});
 }
 
 int archive_remove_run(const struct options *options)
@@ -105,7 +56,7 @@ int archive_remove_run(const struct options *options)
         fprintf(stderr, "sierradb: expected one generation, as `sierradb archive list` shows it\n");
         return EXIT_USAGE;
     }
-    return run_task(options, NULL, task);
+    return tasks_run_command(options, NULL, task);
 }
 
 int archive_verify_run(const struct options *options)
@@ -113,20 +64,8 @@ int archive_verify_run(const struct options *options)
     output_guard(EXIT_USAGE); /* 1 would mean corruption. */
     if (options->words_count != 2 || !tasks_is_archive(options->words[1]))
         return verify_run(options);
-    return run_task(options, options->words[1],
-                    (struct msg_archive_task){.task = ARCHIVE_TASK_VERIFY});
-}
-
-static bool remove_unfinished(const struct options *options, uint64_t generation)
-{
-    const struct msg_archive_task task = {
-        .task = ARCHIVE_TASK_REMOVE, .generation = generation, .ends_split = 1};
-    return run_task(options, NULL, task) == EXIT_SUCCESS;
-}
-
-int archive_buckets_run(const struct options *options)
-{
-    return buckets_run(options, remove_unfinished);
+    return tasks_run_command(options, options->words[1],
+                             (struct msg_archive_task){.task = ARCHIVE_TASK_VERIFY});
 }
 
 /* --- archive restore --- */
@@ -295,7 +234,7 @@ static bool hand_over(const struct config *config, struct member *member)
     const struct layout_path restored = layout_path(config->dir, DATADIR_RESTORED_DIR);
     const char *incoming = member->dir;
     struct msg_archive_task unused;
-    const uint64_t generation = read_generation(incoming, &unused);
+    const uint64_t generation = tasks_read_generation(incoming, &unused);
     if (!tree_give(incoming, config->dir) || !ask_node(config, true, member) ||
         !tree_remove(restored.text))
         return false;
@@ -311,7 +250,7 @@ static bool hand_over(const struct config *config, struct member *member)
     for (unsigned waited_ms = 0; waited_ms < RELOAD_MS_MAX && access(restored.text, F_OK) == 0;
          waited_ms += POLL_MS)
         usleep(POLL_MS * 1000);
-    const bool is_taken = read_generation(config->dir, &unused) == generation;
+    const bool is_taken = tasks_read_generation(config->dir, &unused) == generation;
     if (!is_taken)
         fprintf(stderr, "sierradb: the node hasn't taken the restored data: see its log\n");
     return is_taken;

@@ -1,5 +1,4 @@
-/* `sierradb archive …`, and the other commands that need the archive's storage. Each returns the
- * exit status. */
+/* The commands `sierradb archive …`, and `verify` of an archive. Each returns the exit status. */
 #pragma once
 
 #include "supervisor/operator/options.h"
@@ -9,5 +8,3 @@ int archive_remove_run(const struct options *options);
 int archive_restore_run(const struct options *options);
 /* Verifies an archive, or passes any other argument on to verify_run. */
 int archive_verify_run(const struct options *options);
-/* Runs buckets_run, and lets it remove the generation of a cancelled split. */
-int archive_buckets_run(const struct options *options);

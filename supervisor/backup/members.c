@@ -38,7 +38,7 @@
 #include "common/clock.h"
 #include "common/generation.h"
 #include "proto/roster_records.h"
-#include "supervisor/backup/tasks.h"
+#include "supervisor/operator/tasks.h"
 #include "supervisor/node/first_start.h"
 #include "supervisor/operator/control_client.h"
 

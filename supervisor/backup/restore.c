@@ -18,9 +18,9 @@
 #include "supervisor/backup/partial.h"
 #include "supervisor/backup/restoring.h"
 #include "supervisor/backup/target.h"
-#include "supervisor/backup/tasks.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
+#include "supervisor/operator/tasks.h"
 
 /* A bucket's log. */
 struct place {

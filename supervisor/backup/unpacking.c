@@ -13,7 +13,7 @@
 #include "common/layout.h"
 #include "supervisor/backup/restoring.h"
 #include "supervisor/backup/target.h"
-#include "supervisor/backup/tasks.h"
+#include "supervisor/operator/tasks.h"
 
 static bool has_download(const struct restore *restore)
 {

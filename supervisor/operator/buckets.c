@@ -25,6 +25,7 @@
 #include "supervisor/node/meta.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/operate.h"
+#include "supervisor/operator/tasks.h"
 
 #define POLL_US 200000U
 /* A node that reloads or is restarted replies again within this time. */
@@ -55,8 +56,7 @@ static bool begin(struct watch *watch, uint64_t count);
 static void warn_of_list(const struct watch *watch, const json_t *status);
 static bool read_is_listed(const char *dir);
 static bool ask_change(struct watch *watch, enum node_change change, uint64_t count);
-static bool cancel(struct watch *watch, const struct options *options,
-                   buckets_remove_fn *remove_generation);
+static bool cancel(struct watch *watch, const struct options *options);
 static bool await_uploads_end(struct watch *watch, const json_t *cancelled);
 static bool follow(struct watch *watch);
 static json_t *poll_status(struct watch *watch);
@@ -71,7 +71,7 @@ static void print_text(const struct watch *watch, struct buf *text, FILE *to);
 static json_int_t number_of(const json_t *object, const char *name);
 static const char *text_of(const json_t *object, const char *name);
 
-int buckets_run(const struct options *options, buckets_remove_fn *remove_generation)
+int buckets_run(const struct options *options)
 {
     struct watch watch = {.is_json = options_get(options, "json") != NULL,
                           .columns = terminal_columns(STDOUT_FILENO)};
@@ -81,7 +81,7 @@ int buckets_run(const struct options *options, buckets_remove_fn *remove_generat
     if (!operate_open(options, &watch.config, &watch.client))
         return EXIT_FAILURE;
     const bool is_done = options_get(options, "cancel") != NULL
-                             ? cancel(&watch, options, remove_generation)
+                             ? cancel(&watch, options)
                              : begin(&watch, count) && follow(&watch);
     control_client_close(watch.client);
     config_release(&watch.config);
@@ -172,8 +172,7 @@ static bool ask_change(struct watch *watch, enum node_change change, uint64_t co
 }
 
 /* The cancel has succeeded even if the removal fails, and the operator is then told what to run. */
-static bool cancel(struct watch *watch, const struct options *options,
-                   buckets_remove_fn *remove_generation)
+static bool cancel(struct watch *watch, const struct options *options)
 {
     if (!ask_change(watch, NODE_CANCEL_BUCKETS, 0))
         return false;
@@ -183,13 +182,13 @@ static bool cancel(struct watch *watch, const struct options *options,
     (void)fflush(stdout);
     json_t *status = poll_status(watch);
     const json_t *plan = json_object_get(status, "split");
-    uint64_t generation;
+    struct msg_archive_task removal = {.task = ARCHIVE_TASK_REMOVE, .ends_split = 1};
     if (status == NULL)
         fprintf(stderr, "If the store has an archive, remove the unfinished split that `sierradb "
                         "archive list` shows.\n");
-    if (generation_parse(text_of(plan, "next_generation"), &generation) &&
+    if (generation_parse(text_of(plan, "next_generation"), &removal.generation) &&
         !(await_uploads_end(watch, plan) && watch->config.archive.url[0] != '\0' &&
-          remove_generation(options, generation)))
+          tasks_run_command(options, NULL, removal) == EXIT_SUCCESS))
         print_removal(watch, plan, OUTCOME_CANCELLED, watch->is_json ? stderr : stdout);
     json_decref(status);
     return true;

@@ -3,10 +3,7 @@
 
 #include "supervisor/operator/options.h"
 
-/* Removes a cancelled split's generation from the archive. Returns false after a message. */
-typedef bool buckets_remove_fn(const struct options *options, uint64_t generation);
-
 /* Runs `cluster buckets COUNT` or `cluster buckets --cancel`, and returns the exit status. The
  * first waits until the new buckets serve or the split is cancelled, but the nodes do the work,
  * also without the command. */
-int buckets_run(const struct options *options, buckets_remove_fn *remove_generation);
+int buckets_run(const struct options *options);

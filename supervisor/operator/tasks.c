@@ -1,11 +1,7 @@
-/* Lets the command line use the archive: it runs sierradb-archived, which alone can reach the
- * storage, as a child for one task, and waits for its exit status. The task travels with the
- * child's configuration. The child writes to the same terminal, and ends if this process does. A
- * result comes back in a memory file.
- *
- * The file also parses an archive's address, URL or URL/GENERATION. A generation is one store's
- * folder in the archive. */
-#include "supervisor/backup/tasks.h"
+/* Runs sierradb-archived as a child for one task, which travels with the child's configuration. The
+ * child writes to the same terminal, and ends if this process does. A result comes back in a memory
+ * file. */
+#include "supervisor/operator/tasks.h"
 
 #include <dirent.h>
 #include <stdlib.h>
@@ -16,6 +12,7 @@
 #include "common/assert.h"
 #include "common/generation.h"
 #include "common/layout.h"
+#include "supervisor/node/meta.h"
 #include "supervisor/node/process.h"
 
 #define EXIT_NOT_RUN 2
@@ -120,5 +117,50 @@ int tasks_ask(const struct config *config, const struct msg_archive_task *task, 
     result->len = 0;
     process_read_result(fd, result);
     close(fd);
+    return status;
+}
+
+uint64_t tasks_read_generation(const char *dir, struct msg_archive_task *task)
+{
+    struct meta *meta;
+    struct buf ignored = {0};
+    uint64_t generation = GENERATION_NONE;
+    if (meta_read(dir, &meta, &ignored) == ERR_OK) {
+        generation = meta->generation;
+        task->own_bucket_count = meta->bucket_count;
+        task->next_generation = meta->split.plan.next_generation;
+        task->is_plan_open = split_is_open(&meta->split);
+        meta_close(meta);
+    }
+    buf_release(&ignored);
+    return generation;
+}
+
+static bool has_url(const struct config *config)
+{
+    if (config->archive.url[0] == '\0')
+        fprintf(stderr, "sierradb: archive.url isn't set: name the node's configuration with "
+                        "--config, or set SIERRADB_ARCHIVE_URL\n");
+    return config->archive.url[0] != '\0';
+}
+
+int tasks_run_command(const struct options *options, const char *url, struct msg_archive_task task)
+{
+    struct config config = {0};
+    int status = task.task == ARCHIVE_TASK_VERIFY ? EXIT_NOT_RUN : EXIT_FAILURE;
+    task.json = options_get(options, "json") != NULL;
+    if (options_load_config(options, &config) == ERR_OK &&
+        (url != NULL ? tasks_set_url(&config, url, &task.generation) : has_url(&config))) {
+        task.own_generation =
+            url == NULL ? tasks_read_generation(config.dir, &task) : GENERATION_NONE;
+        if (task.task == ARCHIVE_TASK_REMOVE && task.own_generation == GENERATION_NONE)
+            fprintf(stderr,
+                    "sierradb: %s has no store, so that generation may be the only backup. "
+                    "Nothing was removed.\n",
+                    config.dir);
+        else
+            status = tasks_run(&config, &task);
+    }
+    config_release(&config);
     return status;
 }
