@@ -60,12 +60,6 @@ const char *archive_state_text(uint64_t state)
     }
 }
 
-struct rec_archive_note archive_note_of(struct span note)
-{
-    struct rec_archive_note read;
-    return rec_next_archive_note(&note, &read) == ERR_OK ? read : (struct rec_archive_note){0};
-}
-
 struct rec_archive_checks archive_checks_of(struct span checks)
 {
     struct rec_archive_checks read;
@@ -103,7 +97,7 @@ bool archive_is_split(const struct msg_cluster_reply *cluster)
 {
     struct rec_report_node node;
     for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
-        const struct rec_archive_note note = archive_note_of(node.note);
+        const struct rec_gossip_note note = gossip_note_of(node.note);
         if (node.alive && archive_checks_of(note.checks).is_split && note.buckets.len > 0)
             return true;
     }
@@ -114,7 +108,7 @@ bool archive_is_on(const struct msg_cluster_reply *cluster)
 {
     struct rec_report_node node;
     for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
-        if (archive_note_of(node.note).archives && (node.alive || node.removed == 0))
+        if (gossip_note_of(node.note).archives && (node.alive || node.removed == 0))
             return true;
     }
     return false;
@@ -129,7 +123,7 @@ bool archive_find_bucket(const struct msg_cluster_reply *cluster, uint64_t bucke
     struct rec_shipped_bucket shipped;
     bool is_found = false;
     for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
-        struct span list = archive_note_of(node.note).buckets;
+        struct span list = gossip_note_of(node.note).buckets;
         while (node.alive && rec_next_shipped_bucket(&list, &shipped) == ERR_OK) {
             if (shipped.bucket != bucket || (is_found && shipped.term < ret_bucket->term))
                 continue;
@@ -149,7 +143,7 @@ bool archive_find_peer(const struct msg_cluster_reply *cluster, struct rec_repor
     for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
         const uint64_t distance = node.node - cluster->node; /* lower nodes wrap around */
         if (!node.alive || distance == 0 || (nearest != 0 && distance > nearest) ||
-            archive_checks_of(archive_note_of(node.note).checks).sample.len == 0)
+            archive_checks_of(gossip_note_of(node.note).checks).sample.len == 0)
             continue;
         nearest = distance;
         *ret_peer = node;

@@ -1,11 +1,11 @@
 /* The state of the archive and of erasures, as nodes report it to each other and to operators. The
- * functions draw conclusions from a cluster_reply, which has each node's archive_note. Pure.
+ * functions draw conclusions from a cluster_reply, which has each node's gossip_note. Pure.
  *
  * To *ship* a bucket is to upload its log, which its leader's node does. A *cut* is a position up
  * to which the archive can be restored consistently. */
 #pragma once
 
-#include "proto/messages.h"
+#include "proto/gossip_note.h"
 
 /* The state of one bucket's uploads. Nodes exchange these, so a number is never reused. */
 enum archive_state {
@@ -71,7 +71,6 @@ const char *archive_state_text(uint64_t state);
 
 /* Each unpacks one record. The result is zeroed if the record is malformed or missing, as from an
  * older version. */
-struct rec_archive_note archive_note_of(struct span note);
 struct rec_archive_checks archive_checks_of(struct span checks);
 struct rec_archive_stop archive_stop_of(struct span stop);
 /* Describes an enum stop_obstacle. Returns NULL for STOP_OBSTACLE_NONE and unknown values. */

@@ -79,7 +79,7 @@ static struct coverage find_coverage(const struct msg_cluster_reply *cluster, ui
                                 .is_complete = true};
     struct rec_report_node node;
     for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
-        const struct rec_archive_note note = archive_note_of(node.note);
+        const struct rec_gossip_note note = gossip_note_of(node.note);
         if (!node.alive)
             continue;
         coverage.lag_ms = max_u64(coverage.lag_ms, note.lag_ms);

@@ -99,7 +99,7 @@ static struct voters count_voters(const struct msg_cluster_reply *cluster, uint3
         if (replica.bucket != bucket || replica.voteless != 0)
             continue;
         const struct rec_report_node node = find_node(cluster, replica.node);
-        const struct rec_archive_note note = archive_note_of(node.note);
+        const struct rec_gossip_note note = gossip_note_of(node.note);
         voters.all++;
         voters.alive += node.alive;
         voters.staying += node.alive && node.node != cluster->node && note.stop.len == 0;
@@ -116,7 +116,7 @@ static uint64_t last_known_position(const struct msg_cluster_reply *cluster, uin
     struct rec_shipped_bucket shipped;
     uint64_t position = 0;
     for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
-        struct rec_archive_note note = archive_note_of(node.note);
+        struct rec_gossip_note note = gossip_note_of(node.note);
         position = max_u64(position, archive_stop_of(note.stop).cut);
         while (rec_next_shipped_bucket(&note.buckets, &shipped) == ERR_OK) {
             if (shipped.bucket == bucket)

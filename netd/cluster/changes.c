@@ -12,7 +12,7 @@
 #include "common/address.h"
 #include "common/data_format.h"
 #include "netd/cluster/internal.h"
-#include "proto/archive.h"
+#include "proto/gossip_note.h"
 #include "proto/roster_records.h"
 
 /* A start takes a few seconds, and the zone is expected to wait that long. */
@@ -316,7 +316,7 @@ void changes_on_join(void *ctx, const struct msg_join_req *request, const char *
                  request->node, ip, (int)why.len, (char *)why.ptr);
     }
     reply.refusal = buf_span(&why);
-    reply.empty_node = archive_note_of(buf_span(&cluster->note)).is_empty ? cluster->self + 1 : 0;
+    reply.empty_node = gossip_note_of(buf_span(&cluster->note)).is_empty ? cluster->self + 1 : 0;
     msg_pack_join_reply(answer, &reply);
     buf_release(&why);
     buf_release(&nodes);

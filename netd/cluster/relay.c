@@ -264,7 +264,7 @@ static void on_gossip(void *ctx, uint32_t node, const struct msg_gossip *gossip)
     cluster->moves.stale = true;
     split_on_gossip(cluster, node, gossip->split);
     cluster->wanted_cut =
-        max_u64(cluster->wanted_cut, archive_stop_of(archive_note_of(gossip->note).stop).position);
+        max_u64(cluster->wanted_cut, archive_stop_of(gossip_note_of(gossip->note).stop).position);
     if (cluster_is_listed(cluster) && gossip->silences.len > 0)
         moves_on_silences(cluster, gossip->silences);
     struct node_clock *clock = router_clock(cluster->config.router);

@@ -15,7 +15,7 @@
 #include "common/data_format.h"
 #include "common/generation.h"
 #include "netd/cluster/internal.h"
-#include "proto/archive.h"
+#include "proto/gossip_note.h"
 
 #define COMMIT_MS 15000U
 /* A request that couldn't reach bucket 0 is sent again, until it has waited this long. */
@@ -193,7 +193,7 @@ static void check_archives(const struct cluster *cluster, const struct cluster_v
     for (uint32_t node = 0; node < view->node_count && why->len == 0; node++) {
         const struct span note = view->nodes[node].note;
         if (node == cluster->self || !view_shows(view, node) || view->nodes[node].removed != 0 ||
-            archive_note_of(note).archives == archives)
+            gossip_note_of(note).archives == archives)
             continue;
         if (note.len == 0)
             buf_printf(why,
@@ -221,7 +221,7 @@ static void check_replicas(struct cluster *cluster, struct cluster_view *view, u
     struct placement *listed = place(cluster, cluster->bucket_count, false);
     struct buf lack = {0};
     for (uint32_t node = 0; node < view->node_count && why->len == 0; node++) {
-        const struct rec_archive_note note = archive_note_of(view->nodes[node].note);
+        const struct rec_gossip_note note = gossip_note_of(view->nodes[node].note);
         const struct split_disk disk = {note.disk_free_bytes, note.disk_size_bytes};
         uint64_t needed_bytes = 0;
         for (uint32_t child = 0; child < children; child++)

@@ -147,7 +147,7 @@ void rounds_note_generation(const struct cluster_view *view, struct buf *notes)
 {
     struct buf text = {0};
     for (uint32_t node = 0; node < view->node_count && text.len == 0; node++) {
-        const struct span checks = archive_note_of(view->nodes[node].note).checks;
+        const struct span checks = gossip_note_of(view->nodes[node].note).checks;
         const uint64_t left = archive_checks_of(checks).left_generation;
         if (left != 0 && view->nodes[node].alive)
             buf_printf(&text,

@@ -191,7 +191,7 @@ static const char *find_obstacle(const struct msg_cluster_reply *cluster,
             return "doesn't answer, and may still have data. Start all nodes of network.peers, "
                    "each with that whole list, also one that has replaced another. "
                    "Or name those that are lost for good in --lost";
-        if (!node.self && !archive_note_of(node.note).is_empty)
+        if (!node.self && !gossip_note_of(node.note).is_empty)
             return "has data, which may be newer than the backup. Rescue it "
                    "(docs/operate/backup.md#disasters), or start it with an empty data "
                    "directory";

@@ -38,9 +38,9 @@
 #include "common/clock.h"
 #include "common/generation.h"
 #include "proto/roster_records.h"
-#include "supervisor/operator/tasks.h"
 #include "supervisor/node/first_start.h"
 #include "supervisor/operator/control_client.h"
+#include "supervisor/operator/tasks.h"
 
 /* The time of rule 3 is bounded: a storage tells times only in seconds, and nobody should wait for
  * a very long interval. */

@@ -1,6 +1,6 @@
 /* The supervisor's side of archiving. It takes the reports of archived, and answers with the term
  * and the commit index of each bucket that this node leads. From both it derives the archive's
- * metrics, and the *note* that netd gossips to the other nodes.
+ * metrics, and the archive's part of the node's note (note.c).
  *
  * The lag follows from the buckets' own counters, so it also grows while archived is down. So does
  * the age of the *recovery point*, the latest moment that the archive can restore, which is worked
@@ -77,7 +77,6 @@ void archive_on_report(struct node *node, const struct msg_archive_req *report)
     archive_stop_on_report(node, report);
     for (unsigned i = 1; i < node->supervisor.count; i++)
         archive_on_stats(node, &node->children[i]);
-    archive_tell_note(node);
 }
 
 /* Members beyond network.peers may be running the store, so a restore must not be recommended. The
@@ -145,7 +144,7 @@ void archive_on_cluster(struct node *node, const struct msg_cluster_reply *clust
                               (int64_t)node_now_ms(), clock_wall_ms());
     (void)archive_find_peer(cluster, &peer);
     health->peer = peer.node;
-    replace(&health->peer_checks, archive_note_of(peer.note).checks);
+    replace(&health->peer_checks, gossip_note_of(peer.note).checks);
     const uint64_t bytes = find_backlog(node, &buckets).bytes;
     if (bytes == 0 || bytes > health->peak_bytes) {
         health->peak_bytes = bytes;
@@ -319,47 +318,26 @@ bool archive_is_empty(const struct node *node)
     return true;
 }
 
-void archive_pack_note(const struct node *node, struct buf *out)
+struct rec_gossip_note archive_describe(const struct node *node, struct buf *buckets,
+                                        struct buf *stop)
 {
-    struct buf buckets = {0};
-    const struct backlog backlog = find_backlog(node, &buckets);
-    const struct split_disk disk = datadir_measure_disk(node->config->dir);
-    struct rec_archive_note note = {.is_empty = archive_is_empty(node),
-                                    .archives = is_on(node),
-                                    .are_positions_off = node->archive.are_positions_off,
-                                    .lag_ms = backlog.lag_ms,
-                                    .error = find_error(node),
-                                    .buckets = buf_span(&buckets),
-                                    .checks = buf_span(&node->archive.checks),
-                                    .disk_free_bytes = disk.free_bytes,
-                                    .disk_size_bytes = disk.size_bytes};
+    const struct backlog backlog = find_backlog(node, buckets);
+    struct rec_gossip_note note = {.is_empty = archive_is_empty(node),
+                                   .archives = is_on(node),
+                                   .are_positions_off = node->archive.are_positions_off,
+                                   .lag_ms = backlog.lag_ms,
+                                   .error = find_error(node),
+                                   .buckets = buf_span(buckets),
+                                   .checks = buf_span(&node->archive.checks)};
     if (is_on(node) && !node->meta->is_unborn) {
         note.recovery = node->archive_health.point.state;
         note.recovery_ms = recovery_age_ms(node);
         note.upload_ms = estimate_upload_ms(node, backlog.bytes);
     }
-    struct buf stop = {0};
     if (archive_stop_is_asked(node))
-        rec_pack_archive_stop(&stop, &node->archive_stopping.status);
-    note.stop = buf_span(&stop);
-    rec_pack_archive_note(out, &note);
-    buf_release(&stop);
-    buf_release(&buckets);
-}
-
-void archive_tell_note(struct node *node)
-{
-    struct node_child *netd = &node->children[0];
-    struct buf note = {0};
-    archive_pack_note(node, &note);
-    if (netd->link_up && !span_equal(buf_span(&note), buf_span(&node->archive.note))) {
-        msg_pack_node_note(link_outbox(netd->link),
-                           &(struct msg_node_note){.note = buf_span(&note),
-                                                   .is_urgent = archive_stop_is_asked(node) ||
-                                                                archive_stop_wanted(node) != 0});
-        replace(&node->archive.note, buf_span(&note));
-    }
-    buf_release(&note);
+        rec_pack_archive_stop(stop, &node->archive_stopping.status);
+    note.stop = buf_span(stop);
+    return note;
 }
 
 static unsigned count_stuck_erasures(const struct node *node)

@@ -67,7 +67,6 @@ struct archive_report {
     struct buf buckets, error, stats, checks;
     enum archive_prefix prefix;
     bool are_positions_off;
-    struct buf note;   /* as netd has it */
     struct buf advice; /* for an empty node whose archive names other members; ends with a NUL */
 };
 
@@ -171,6 +170,7 @@ struct node {
     uint64_t held_ms;        /* when a reload began to hold signals back; 0: not yet */
     bool reloads;            /* after the stop, the process starts again */
     bool is_started;         /* its processes are; an empty node first asks for the archive */
+    struct buf told_note; /* the note as netd has it */
     struct archive_report archive;
     struct archive_health archive_health;
     struct archive_stopping archive_stopping;
@@ -243,15 +243,21 @@ uint64_t archive_pending_bytes(const struct rec_bucketd_state *state,
 void archive_pack_point(const struct node *node, unsigned number, uint64_t req_id, struct buf *out);
 /* The points are those of the buckets that have answered this stats_req. */
 void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer);
-/* Packs one archive_note. */
-void archive_pack_note(const struct node *node, struct buf *out);
-/* Tells netd, if it has changed. */
-void archive_tell_note(struct node *node);
+/* Returns the note's fields about the archive. Its lists are built in the two empty buffers. */
+struct rec_gossip_note archive_describe(const struct node *node, struct buf *buckets,
+                                        struct buf *stop);
 /* No bucket of this node has ever stored an event. */
 bool archive_is_empty(const struct node *node);
 /* For the metrics of the source ARCHIVE. Returns the recovery point, as wall time in ms; 0: there
  * is none. */
 uint64_t archive_print_stats(const struct node *node, struct buf *out);
+
+/* --- note.c --- */
+
+/* Packs one gossip_note. */
+void note_pack(const struct node *node, struct buf *out);
+/* Tells netd the note, if it has changed. */
+void note_tell(struct node *node);
 
 /* --- archive_next.c --- */
 /* Starts or ends the archived that uploads the children of a split. */

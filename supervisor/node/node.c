@@ -386,7 +386,7 @@ static void on_link_up(void *ctx, struct link *link)
     if (child->number > 0) {
         grow_tell_format(child); /* it may have risen since the bucket's process was started */
     } else {
-        child->node->archive.note.len = 0; /* a new netd has none */
+        child->node->told_note.len = 0; /* a new netd has none */
         split_on_netd(child->node);
     }
     tell_shelf_limit(child);
@@ -589,7 +589,7 @@ static void ask_stats(uv_timer_t *timer)
     requests_expire(node, now_ms);
     if (!node->is_started)
         return;
-    archive_tell_note(node);
+    note_tell(node);
     requests_refresh_archive(node);
     if (shelves_fit(&node->shelves, node->sharers, &node->log)) {
         for (unsigned i = 0; i < node->supervisor.count; i++)

@@ -68,7 +68,7 @@ static uint64_t rate(uint64_t now, uint64_t before, uint64_t ms)
 void report_status(const struct node *node, struct buf *answer)
 {
     struct buf processes = {0}, waits_for = {0}, problems = {0}, note = {0}, notes = {0};
-    archive_pack_note(node, &note);
+    note_pack(node, &note);
     password_pack_notes(node->config, (struct span){0}, &notes);
     reload_pack_note(node, &notes);
     report_pack_rival(node, false, &notes);

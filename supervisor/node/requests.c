@@ -50,6 +50,7 @@ bool requests_answer(void *ctx, const struct msg *request, uint64_t token, struc
     }
     if (is_archived) {
         archive_on_report(node, &request->u.archive_req);
+        note_tell(node);
         requests_refresh_archive(node);
     }
     if (request->tag == TAG_metrics_req || (is_archived && request->u.archive_req.wants_points)) {
@@ -184,7 +185,7 @@ static void answer_awaited(struct node *node, uint64_t req_id, struct buf *answe
 /* False: netd was asked. */
 static bool ask_report(struct node *node, uint64_t token, struct buf *answer)
 {
-    archive_tell_note(node);
+    note_tell(node);
     node->archive_health.cluster_asked_ms = node_now_ms();
     struct msg_report_req request = {.req_id = await_netd(node, token, REPORT_MS_MAX, answer)};
     if (request.req_id != 0)
@@ -286,7 +287,7 @@ static bool ask_change(struct node *node, struct msg_change_req request, uint64_
         request = (struct msg_change_req){.change = NODE_KEEP, .node = node->config->node.index};
     }
     if (request.change == NODE_BUCKETS)
-        archive_tell_note(node); /* netd checks the free disk space that the note names. */
+        note_tell(node); /* netd checks the free disk space that the note names. */
     const uint64_t wait_ms = request.change >= NODE_BUCKETS ? CONTROL_SPLIT_MS_MAX : REPORT_MS_MAX;
     bool opens = request.change == NODE_ADD && node->config->node.count == 1;
     if (request.change > NODE_CANCEL_BUCKETS)
@@ -382,7 +383,7 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
     reply.notes = buf_span(&notes);
     archive_on_cluster(node, &reply);
     split_on_cluster(node, report);
-    archive_pack_note(node, &note);
+    note_pack(node, &note);
     reply.own_note = buf_span(&note);
     if (report_hidden_faults(node, &problems) > 0)
         reply.state = max_u64(reply.state, VIEW_DEGRADED);

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "proto/archive.h"
+#include "proto/gossip_note.h"
 #include "proto/names.h"
 #include "supervisor/node/stats.h"
 #include "supervisor/operator/archive_json.h"
@@ -232,7 +232,7 @@ static json_t *nodes_json(struct span list)
             json_integer((json_int_t)n.clock_ahead_ms - (json_int_t)n.clock_behind_ms));
         json_object_set_new(node, "zone", lossy_json(n.zone));
         json_object_set_new(node, "preferred", json_boolean(n.preferred != 0));
-        const struct rec_archive_note note = archive_note_of(n.note);
+        const struct rec_gossip_note note = gossip_note_of(n.note);
         if (n.alive && note.disk_size_bytes != 0)
             json_object_set_new(node, "disk_free_bytes",
                                 json_integer((json_int_t)note.disk_free_bytes));

@@ -40,7 +40,7 @@ static void add_error(struct summary *summary, const char *name, struct span tex
 }
 
 /* Each node reports the recovery point of the whole cluster, so the first one counts. */
-static void take_recovery(struct summary *summary, const struct rec_archive_note *note)
+static void take_recovery(struct summary *summary, const struct rec_gossip_note *note)
 {
     if (summary->recovery != RECOVERY_UNTOLD)
         return;
@@ -53,7 +53,7 @@ static json_t *number_if(bool is_there, uint64_t number)
     return is_there ? json_integer((json_int_t)number) : json_null();
 }
 
-static void add_node(struct summary *summary, const struct rec_archive_note *note, const char *name)
+static void add_node(struct summary *summary, const struct rec_gossip_note *note, const char *name)
 {
     const struct rec_archive_checks checks = archive_checks_of(note->checks);
     summary->lag_ms = max_u64(summary->lag_ms, note->lag_ms);
@@ -102,7 +102,7 @@ static json_t *end(struct summary *summary)
 
 json_t *archive_json_of_node(const struct msg_status_reply *status)
 {
-    const struct rec_archive_note note = archive_note_of(status->note);
+    const struct rec_gossip_note note = gossip_note_of(status->note);
     struct rec_shipped_bucket bucket;
     if (!note.archives)
         return NULL;
@@ -120,11 +120,11 @@ json_t *archive_json_of_cluster(const struct msg_cluster_reply *cluster)
     uint64_t bucket_count = 0;
     if (!archive_is_on(cluster))
         return NULL;
-    const struct rec_archive_note own = archive_note_of(cluster->own_note);
+    const struct rec_gossip_note own = gossip_note_of(cluster->own_note);
     struct summary summary = begin();
     take_recovery(&summary, &own);
     for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
-        const struct rec_archive_note note = archive_note_of(node.note);
+        const struct rec_gossip_note note = gossip_note_of(node.note);
         char name[32];
         (void)snprintf(name, sizeof name, "node %" PRIu64 ": ", node.node);
         if (node.alive)

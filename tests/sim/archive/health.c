@@ -88,7 +88,7 @@ static void tell_recovery_point(struct world *world, const struct rec_shipped_bu
     struct buf note = {0};
     struct buf nodes = {0};
     rec_pack_shipped_bucket(&buckets, bucket);
-    rec_pack_archive_note(&note, &(struct rec_archive_note){.buckets = buf_span(&buckets)});
+    rec_pack_gossip_note(&note, &(struct rec_gossip_note){.buckets = buf_span(&buckets)});
     rec_pack_report_node(&nodes, &(struct rec_report_node){.alive = true, .note = buf_span(&note)});
     recovery_point_on_position(&world->point, world->histories[0].position, world->now_ms);
     recovery_point_on_cluster(&world->point, &(struct msg_cluster_reply){.nodes = buf_span(&nodes)},

@@ -182,9 +182,9 @@ static void pack_note(const struct world *world, const struct node *node, bool i
         rec_pack_shipped_bucket(&buckets, &shipped);
     if (is_own || node->has_company)
         rec_pack_archive_stop(&stop, &node->cycles.stop.status);
-    rec_pack_archive_note(note, &(struct rec_archive_note){.archives = true,
-                                                           .buckets = buf_span(&buckets),
-                                                           .stop = buf_span(&stop)});
+    rec_pack_gossip_note(note, &(struct rec_gossip_note){.archives = true,
+                                                         .buckets = buf_span(&buckets),
+                                                         .stop = buf_span(&stop)});
     buf_release(&buckets);
     buf_release(&stop);
 }

@@ -247,7 +247,7 @@ static void start_netd(void *ctx, uint64_t unused)
 static void tell_note(struct process *process)
 {
     struct buf note = {0};
-    rec_pack_archive_note(&note, &(struct rec_archive_note){0});
+    rec_pack_gossip_note(&note, &(struct rec_gossip_note){0});
     cluster_set_note(process->netd.services.cluster,
                      &(struct msg_node_note){.note = buf_span(&note)});
     buf_release(&note);

@@ -87,10 +87,10 @@ static void pack_node(const struct peer *peer, unsigned number, struct buf *node
                                     .position = peer->shipped});
     if (peer->is_stopping)
         rec_pack_archive_stop(&stop, &(struct rec_archive_stop){.cut = peer->stop_cut});
-    rec_pack_archive_note(&note, &(struct rec_archive_note){.archives = !peer->has_no_archive,
-                                                            .checks = buf_span(&checks),
-                                                            .buckets = buf_span(&buckets),
-                                                            .stop = buf_span(&stop)});
+    rec_pack_gossip_note(&note, &(struct rec_gossip_note){.archives = !peer->has_no_archive,
+                                                          .checks = buf_span(&checks),
+                                                          .buckets = buf_span(&buckets),
+                                                          .stop = buf_span(&stop)});
     if (peer->has_no_note)
         buf_release(&note);
     rec_pack_report_node(nodes, &(struct rec_report_node){.node = number,

@@ -46,9 +46,9 @@ static void tell(struct recovery_point *point, int64_t now_ms, struct leader one
                                                   .is_unreadable = leaders[i].is_unreadable});
         rec_pack_archive_checks(&checks,
                                 &(struct rec_archive_checks){.is_split = leaders[i].is_split});
-        rec_pack_archive_note(&note, &(struct rec_archive_note){.lag_ms = leaders[i].lag_ms,
-                                                                .buckets = buf_span(&bucket),
-                                                                .checks = buf_span(&checks)});
+        rec_pack_gossip_note(&note, &(struct rec_gossip_note){.lag_ms = leaders[i].lag_ms,
+                                                              .buckets = buf_span(&bucket),
+                                                              .checks = buf_span(&checks)});
         rec_pack_report_node(&nodes, &(struct rec_report_node){.node = i,
                                                                .alive = !leaders[i].is_away,
                                                                .note = buf_span(&note)});

@@ -29,7 +29,7 @@ START_TEST(the_status_keeps_such_problems_and_errors)
     const struct span text = span_str("no cl\xe9");
     struct buf note = {0};
     struct buf problems = {0};
-    rec_pack_archive_note(&note, &(struct rec_archive_note){.archives = true, .error = text});
+    rec_pack_gossip_note(&note, &(struct rec_gossip_note){.archives = true, .error = text});
     rec_pack_report_problem(&problems, &(struct rec_report_problem){.text = text});
     json_t *status = status_json(
         &(struct msg_status_reply){.note = buf_span(&note), .problems = buf_span(&problems)});
