@@ -5,6 +5,7 @@ That store's users have the permissions that the guide names, and no others. Eac
 in the full run also as the tenant `acme`. `app` is a client with a secret, in the library under test. `place` has new
 names that this user may use, and reads and writes the store by plain commands, as its administrator."""
 
+import contextlib
 import json
 import os
 from collections.abc import Callable, Iterator
@@ -170,6 +171,20 @@ def shared_personal_store(request: pytest.FixtureRequest, tmp_path_factory: Any)
 def personal_store(request: pytest.FixtureRequest, shared_personal_store: PersonalStore) -> PersonalStore:
     shared_personal_store.user = request.param
     return shared_personal_store
+
+
+@pytest.fixture
+def own_personal_store(request: pytest.FixtureRequest, tmp_path_factory: Any) -> Iterator[Callable[..., PersonalStore]]:
+    """Returns a function that starts a store for this test alone."""
+    def start(node_count: int, user: str, config: dict[str, Any]) -> PersonalStore:
+        folder, port = tmp_path_factory.mktemp("store"), first_port(9140) + 50
+        made = stack.enter_context(PersonalStore(folder, node_count, port, request.config.option.tls, config))
+        made.user = user
+        made.start()
+        return made
+
+    with contextlib.ExitStack() as stack:
+        yield start
 
 
 @pytest.fixture

@@ -1,7 +1,7 @@
 """Tests how each client library writes personal fields: a value is sealed, or its event is refused.
 
-The fixtures are those of personal.py, and support.boxes judges the stored bytes. A Marked is a personal field, and a Draft
-an event with such fields. The scenarios are those of clients/SCENARIOS.md."""
+The fixtures are those of personal.py, and support.boxes judges the stored bytes. A Marked is a personal field, and a
+Draft an event with such fields. The scenarios are those of clients/SCENARIOS.md."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor

@@ -20,11 +20,11 @@ from pathlib import Path
 import pytest
 from driver import RemoteClient
 from driver_values import ForgottenError, Marked
-from personal import SECRET, VALUE, PersonalStore, values
+from personal import SECRET, VALUE, values
 from sierradb import Group, NewEvent
 from support import archive
 from support.command_line import export, sierradb
-from support.node import first_port, wait_for
+from support.node import wait_for
 from support.timing import DEADLINE_S
 
 pytestmark = pytest.mark.slow
@@ -38,13 +38,9 @@ def config():
 
 
 @pytest.fixture(params=[(1, "shop"), (3, "acme")], ids=["node", "cluster"])
-def store(request, tmp_path_factory, config):
-    settings = {"deletion.within_ms": 100, "deletion.rules": "sealkey-*=1 *=30d"} | config
-    (count, user), folder = request.param, tmp_path_factory.mktemp("store")
-    with PersonalStore(folder, count, first_port(9140) + 50, request.config.option.tls, settings) as made:
-        made.user = user
-        made.start()
-        yield made
+def store(request, own_personal_store, config):
+    settings = {"deletion.within_ms": 100, "deletion.rules": "sealkey-*=1 *=30d"}
+    return own_personal_store(*request.param, settings | config)
 
 
 def operate(store, *words, **options):

@@ -115,26 +115,6 @@ def test_a_following_projection_hears_of_a_subject_without_any_event(app, place)
     assert next(batch for batch in following if place.ann in batch.forgotten).items == []
 
 
-@slow
-def test_a_subject_is_in_the_batch_that_covers_its_erasure(app, store, place):
-    """There are several pages of events, and of erased keys. A subject that came early would be overwritten by no
-    event, but one that came late would be lost in a crash. (Scenario P13.)"""
-    bounds, many = {}, [place.subject(f"many{number}") for number in range(1100)]
-    for number in range(4):
-        before = app.append(*[NewEvent(place.stream, "Noted")] * 700).position
-        subjects = [place.subject(number), *many * (number == 1)]
-        with ThreadPoolExecutor(16) as threads:
-            list(threads.map(app.forget, subjects))
-        after = app.append(NewEvent(place.stream, "Noted")).position
-        bounds |= dict.fromkeys(subjects, (before, after))
-    found, last = batches(app, {"key": place.key}), 0
-    assert sorted(forgotten(place, found)) == sorted(bounds) and sum(len(batch.items) for batch in found) == 2804
-    for batch in found:
-        for before, after in map(bounds.get, forgotten(place, [batch])):
-            assert before < batch.checkpoint and last < after
-        last = batch.checkpoint
-
-
 def test_a_projection_that_may_not_hear_of_subjects_fails(connect, db, store, place):
     """A client without secrets needs no further permission, and hears of none. (Scenario P13.)"""
     db.append(NewEvent(place.stream, "Noted"))
@@ -277,18 +257,44 @@ def test_an_instance_without_forget_applies_nothing_after_one_with_it(app, db, o
 
 
 @slow
-@pytest.mark.parametrize("source", ["category", "types", "patterns", "tag's key"], indirect=True)
-def test_no_forgotten_subject_stays_in_a_running_model(app, connect, orders, embedded, place, source, urls):
-    """Of 196 subjects, each second is forgotten right after its order, so the model may or may not have seen the value.
-    (Scenario P14.)"""
-    def serve(number):
-        app.append(order(place, place.subject(number)))
-        if number % 2:
-            app.forget(place.subject(number))
+class TestManySubjects:
+    """In the shared store, each later model would be told of these subjects."""
 
-    model = orders(connect(*urls, secrets=[SECRET]), embedded, **source)
-    model.start()
-    with ThreadPoolExecutor(4) as threads:
-        list(threads.map(serve, range(196)))
-    model.wait_for()
-    assert sorted(model.rows()) == sorted((place.subject(n), 1250, None if n % 2 else VALUE) for n in range(196))
+    @pytest.fixture
+    def store(self, request, own_personal_store):
+        return own_personal_store(request.config.option.nodes, "shop", {})
+
+    def test_a_subject_is_in_the_batch_that_covers_its_erasure(self, app, place):
+        """There are several pages of events, and of erased keys. A subject that came late would be lost in a crash.
+        (Scenario P13.)"""
+        bounds, many = {}, [place.subject(f"many{number}") for number in range(1100)]
+        for number in range(4):
+            before = app.append(*[NewEvent(place.stream, "Noted")] * 700).position
+            subjects = [place.subject(number), *many * (number == 1)]
+            with ThreadPoolExecutor(16) as threads:
+                list(threads.map(app.forget, subjects))
+            after = app.append(NewEvent(place.stream, "Noted")).position
+            bounds |= dict.fromkeys(subjects, (before, after))
+        found, last = batches(app, {"key": place.key}), 0
+        assert sorted(forgotten(place, found)) == sorted(bounds)
+        assert sum(len(batch.items) for batch in found) == 2804
+        for batch in found:
+            for before, after in map(bounds.get, forgotten(place, [batch])):
+                assert before < batch.checkpoint and last < after
+            last = batch.checkpoint
+
+    @pytest.mark.parametrize("source", ["category", "types", "patterns", "tag's key"], indirect=True)
+    def test_no_forgotten_subject_stays_in_a_running_model(self, app, connect, orders, embedded, place, source, urls):
+        """Of 196 subjects, each second is forgotten right after its order, so the model may or may not have seen the
+        value. (Scenario P14.)"""
+        def serve(number):
+            app.append(order(place, place.subject(number)))
+            if number % 2:
+                app.forget(place.subject(number))
+
+        model = orders(connect(*urls, secrets=[SECRET]), embedded, **source)
+        model.start()
+        with ThreadPoolExecutor(4) as threads:
+            list(threads.map(serve, range(196)))
+        model.wait_for()
+        assert sorted(model.rows()) == sorted((place.subject(n), 1250, None if n % 2 else VALUE) for n in range(196))
