@@ -5,6 +5,7 @@ must compile, and print what the documents show.
 A snippet is a fenced block of a document, with its `body` and the `output` shown below it. A tab is one of the three
 languages' forms of an example. `Page.run` runs a snippet, and asserts that it prints that output."""
 
+import base64
 import http.server
 import os
 import re
@@ -16,7 +17,7 @@ from pathlib import Path
 import doc_tables
 import pytest
 import tidy
-from sierradb import Client, NewEvent
+from sierradb import Client, NewEvent, Personal
 from sierradb.testing import temporary_node
 from support.node import ROOT, Node, build_dir, wait_for
 from support.page import OWN_NODES, Page
@@ -256,9 +257,12 @@ def collector():
 
 
 @pytest.mark.parametrize("first", [0, 1], ids=["typescript", "java"])
-def test_the_school_and_the_other_one_s_report(checkout, url, collector, first):
+def test_the_school_and_the_other_one_s_report(checkout, url, collector, first, monkeypatch):
     """The README's first two snippets run the example in TypeScript and in Java. One fills the store and sends traces,
-    and the other must print the same report from it. As a service, the other must then react to an overdue fee."""
+    and the other must print the same report from it. As a service, the other must then react to an overdue fee, and
+    forget a student whose address is sealed."""
+    secret = os.urandom(32)
+    monkeypatch.setenv("SCHOOL_SECRET", base64.b64encode(secret).decode())
     folder, blocks = checkout / "examples/school", doc_tables.snippets("examples/school/README.md")
     other, report = blocks[1 - first].body.strip(), blocks[1].output.splitlines()[-1]
     run("rm -rf */report", folder)
@@ -268,11 +272,16 @@ def test_the_school_and_the_other_one_s_report(checkout, url, collector, first):
     assert run(f"{other} report", folder, SIERRADB_URL=url).splitlines()[-1] == report
     language, command = [("java", "java -jar target/school.jar"), ("typescript", "node dist/main.js")][first]
     with subprocess.Popen([*command.split(), "serve"], cwd=folder / language, env=os.environ | {"SIERRADB_URL": url},
-                          stdout=subprocess.PIPE, text=True) as service, Client(url) as db:
+                          stdout=subprocess.PIPE, text=True) as service, Client(url, secrets=[secret]) as db:
         try:
             assert service.stdout.readline() == "serving\n"
             db.append(NewEvent("deadline-eve-art", "FeeOverdue", {"student": "eve", "course": "art"}))
             assert next(db.follow("place-eve-art{school}")).type == "Expired"
+            assert [event.data["email"].value for event in db.read("$et-Registered")] == [None]
+            db.append(NewEvent("student-eve", "Registered", {"email": Personal("eve", "eve@example.org")}),
+                      NewEvent("student-eve", "ForgetRequested", {"student": "eve"}))
+            assert next(db.follow("student-eve", 1)).type == "Forgotten"
+            assert next(db.read("student-eve")).data["email"].is_forgotten
         finally:
             service.terminate()
         assert service.wait(RUN_DEADLINE_S) in (0, 128 + signal.SIGTERM)

@@ -8,6 +8,7 @@ from urllib.parse import unquote
 import pytest
 from browser import CLIPBOARD_ACCESS, go, open_event
 from sample_events import append
+from support import boxes
 from support.node import freeze, wait_for
 
 ODD_NAMES = ("App\\Order-17", "[EU] order-17", "really?", "100%", "a/b#c?d&e", "<b>bold</b>", "it's", "שלום",
@@ -37,6 +38,18 @@ def test_json_is_shown_as_stored(node, open_page):
     lines = event.locator("pre").inner_text()
     assert "".join(line.strip() for line in lines.replace('": ', '":').split("\n")) == stored
     assert lines.startswith('{\n  "id": 1234567890123456789,\n  "price": 12.50,') and "[\n    {},\n    [],\n" in lines
+    assert copied(page, event) == stored
+
+
+def test_a_personal_field_is_shown_as_stored(node, open_page):
+    """The console has no secret, and opens no box."""
+    box = boxes.seal(bytes(64), "c42{acme}", b"r", 0, b'"7 Quince Yard"')
+    stored = '{"cents":1250,"to":{"$sealed":"c42{acme}:' + box + '"}}'
+    with node.client() as client:
+        client.ok("XADD", "sealed", "*", "event_name", "Placed", "payload", stored, "metadata", '{"sealed_version":1}')
+    page = open_page(node.url, permissions=CLIPBOARD_ACCESS)
+    event = open_event(page, "sealed")
+    assert f'"$sealed": "c42{{acme}}:{box}"' in event.inner_text() and "sealed_version" in event.inner_text()
     assert copied(page, event) == stored
 
 
