@@ -188,15 +188,15 @@ export class Converter {
     try {
       return counting(count, encode);
     } catch (error) {
-      if (error instanceof DecodingError) throw refusal(`${type} can't be encoded: ${error.message}`);
-      if (isOwn(error) || !this.#isDiscreet(count)) throw error;
+      // A DecodingError is that of a sealed field, which is bad input here.
+      if (!this.#isDiscreet(count) || (isOwn(error) && !(error instanceof DecodingError))) throw error;
       throw refusal(`${type} can't be encoded: ${reasonOf(error)}`);
     }
   }
 
   #checkReadBack(codec: Codec, event: NewEvent, { type: stored, bytes, version, forms }: Content, count: Count): void {
     const { type, data } = event;
-    if (codec instanceof JsonCodec) this.#counted(event, { readings: [] }, () => refuseLosses(data, "data"));
+    if (codec instanceof JsonCodec) this.#counted(event, count, () => refuseLosses(data, "data"));
     let back: unknown;
     try {
       const own = forms ? marked(Buffer.from(bytes)) : (bytes as Buffer);
@@ -228,7 +228,7 @@ export class Converter {
 }
 
 function encodeBy(codec: Codec, { type, data }: NewEvent): Content {
-  const { type: stored, bytes, schemaVersion } = codec.encode({ type, data });
+  const { type: stored, bytes = "", schemaVersion } = codec.encode({ type, data });
   // Untyped code may return a string or a Uint8Array. Anything else would be sent as its text, without a scan.
   if (typeof bytes !== "string" && !ArrayBuffer.isView(bytes)) throw refusal(`the codec gave no bytes for ${type}`);
   return { type: stored, bytes: Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes), version: schemaVersion };

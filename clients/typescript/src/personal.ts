@@ -58,9 +58,8 @@ export class Personal<T = unknown> {
 
   /** Is null once the subject is forgotten. Throws a DecodingError if the field is sealed. */
   get value(): T | null {
-    const value = this.#opened();
-    shared.count?.readings.push(readingOf(this.$personal, value === null));
-    return value;
+    shared.count?.readings.push(readingOf(this.$personal, this.#value === null));
+    return this.#opened();
   }
 
   /** Throws a DecodingError if the field is sealed. */
@@ -138,7 +137,9 @@ export function peek(personal: Personal): unknown {
 /** Calls a downcast that may store values plain. */
 export function unwrapping<T>(downcast: () => T): T {
   const own: Count = { readings: [] };
-  const result = counting(own, downcast);
-  if (shared.count && own.readings.length) shared.count.isUnwrapped = true;
-  return result;
+  try {
+    return counting(own, downcast);
+  } finally {
+    if (shared.count && own.readings.length) shared.count.isUnwrapped = true;
+  }
 }

@@ -1,7 +1,7 @@
 // Builds the conformance suite's events with personal fields as a user would, so that the library counts the readings of
 // their values. clients/SCENARIOS.md lists the encodings, each of which is a codec here.
 
-import { type Codec, jsonCodec, type NewEvent, Personal } from "../src/index.js";
+import { Client, type ClientOptions, type Codec, jsonCodec, type NewEvent, Personal } from "../src/index.js";
 
 // biome-ignore lint/suspicious/noExplicitAny: the suite's lines are untyped JSON
 type Json = any;
@@ -40,6 +40,18 @@ export function codecFor({ type, data, encoding = "json" }: Json): Codec | undef
   const upcaster = ({ cents, to }: Json) => ({ cents, to: copies ? to : new Personal(data.to.subject, to) });
   const writes = { version: 1, downcast, plain: encoding === "downcast_plain" };
   return jsonCodec({ [type]: { upcasters: [upcaster], writes } });
+}
+
+/** A client has one codec, so each encoding gets a further client. The codec of a downcast knows its subject. */
+export function twinsOf(urls: string[], options: ClientOptions): (draft: Json) => Client {
+  const made = new Map<string, Client>();
+  return (draft) => {
+    const name = `${draft.encoding} ${draft.type} ${draft.data?.to?.subject}`;
+    const checks = draft.encoding !== "unchecked";
+    const twin = made.get(name) ?? new Client(urls, { ...options, codec: codecFor(draft), checks });
+    made.set(name, twin);
+    return twin;
+  };
 }
 
 /** Gives an event its Personal objects, whose constructor may throw. */

@@ -13,7 +13,7 @@ import type { InMemorySpanExporter } from "@opentelemetry/sdk-trace-node";
 import * as sierradb from "../src/index.js";
 import { tracingHooks } from "../src/opentelemetry.js";
 import { runModel } from "./driver-models.js";
-import { built, builtWithCodec, codecFor, lineOf } from "./driver-personal.js";
+import { built, builtWithCodec, codecFor, lineOf, twinsOf } from "./driver-personal.js";
 import { faulty } from "./faulty.js";
 import { codecOf, Payments } from "./payments.js";
 
@@ -33,8 +33,8 @@ const ERRORS = [
   ["invalid", RangeError],
 ] as const;
 const clients = new Map<number, sierradb.Client>();
-// What makes a client like each of those, with further options.
-const twins = new Map<number, (options: sierradb.ClientOptions) => sierradb.Client>();
+// For each client, what returns one like it with the codec that a new event needs.
+const twins = new Map<number, (draft: Json) => sierradb.Client>();
 const services = new Map<number, Payments>();
 const exporters = new Map<number, InMemorySpanExporter>();
 // The outcomes of repeated commands, by client and position, for `events_of`.
@@ -163,7 +163,7 @@ function connect(name: number, urls: string[], { release, tracing, ...options }:
     options.hooks = tracingHooks(provider);
   }
   clients.set(name, new sierradb.Client(urls, options));
-  twins.set(name, (added) => new sierradb.Client(urls, { ...options, ...added }));
+  twins.set(name, twinsOf(urls, options));
   services.set(name, new Payments(clients.get(name) as Json, release));
 }
 
@@ -306,9 +306,7 @@ async function run(call: Call, request: Json): Promise<unknown> {
     case "append": {
       for (const stream in options.expected) options.expected[stream] ??= "empty";
       const draft = args.find(codecFor);
-      const twin =
-        draft && twins.get(request.client)?.({ codec: codecFor(draft), checks: draft.encoding !== "unchecked" });
-      return versionsOf(await append(twin ?? db, args.map(built), options).finally(() => twin?.close()));
+      return versionsOf(await append((draft && twins.get(request.client)?.(draft)) ?? db, args.map(built), options));
     }
     case "decide": {
       const id = args[1] ?? options.commandId;
