@@ -284,7 +284,7 @@ void cycles_on_cluster(struct cycles *cycles, const struct msg_cluster_reply *re
     }
     tell_shippers(cycles, now_ms);
     if (cycles->stop.phase != STOP_NOT_ASKED)
-        stop_on_round(&cycles->stop,
+        stop_on_cycle(&cycles->stop,
                       &(struct stop_facts){.cluster = reply,
                                            .bucket_count = cycles->config.bucket_count,
                                            .are_positions_off = cycles->are_positions_off,

@@ -37,7 +37,7 @@ void stop_on_position(struct stop *stop, uint64_t position)
     stop->targets += position != 0;
 }
 
-void stop_on_round(struct stop *stop, const struct stop_facts *facts)
+void stop_on_cycle(struct stop *stop, const struct stop_facts *facts)
 {
     const struct rec_archive_stop *status = &stop->status;
     ASSERT(stop->phase != STOP_NOT_ASKED && stop->phase != STOP_OVER);

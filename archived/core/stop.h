@@ -36,4 +36,4 @@ struct stop_facts {
 
 /* Raises the target to the position of a cut taken in STOP_CUTTING. 0 means that there was none. */
 void stop_on_position(struct stop *stop, uint64_t position);
-void stop_on_round(struct stop *stop, const struct stop_facts *facts);
+void stop_on_cycle(struct stop *stop, const struct stop_facts *facts);

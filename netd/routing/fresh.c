@@ -1,7 +1,7 @@
 /* Works out the `need` of each read (fresh.h). Each reply to a write is noted before the client
  * sees it, in a small hash table of *cells*, by stream and by event id. A read needs its cell's
- * watermark, and a collision only raises that. A read that must go to the witness waits for a round
- * if there is none.
+ * watermark, and a collision only raises that. If a read needs the witness and none is known, it
+ * waits for a round.
  *
  * The invariant is that a `need` may be too high, which only delays a read, but is never too low.
  * The one exception is in fresh_on_refusal. In recent_until_ms, 0 means that no write of that kind
