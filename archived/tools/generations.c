@@ -1,5 +1,15 @@
 /* `sierradb archive list` and `sierradb archive remove`. Both read only the names of objects, so
- * they need no encryption key. */
+ * they decrypt nothing.
+ *
+ * A generation may be the only backup of a store. may_remove allows its removal by these rules:
+ * 1. The node's own generation always stays, and so does the one that its open split writes to.
+ * 2. That of a cancelled split may go (is_cancelled). It has no cut, so no restore can end in it.
+ * 3. Any other may go only if both of these hold:
+ *    a. The node's own generation can be restored instead: it has all buckets, a cut and no gap,
+ *       and if keys are configured, they open all its objects.
+ *    b. Nobody writes to it: splits have made the node's own generation from it, or its newest
+ *       object is an hour old.
+ * If a listing fails, nothing is removed. A removal that is interrupted can be repeated. */
 #include <inttypes.h>
 #include <jansson.h>
 #include <unistd.h>
@@ -208,8 +218,10 @@ static bool refuse(const char *why)
     return false;
 }
 
-/* The node knows of a later plan, or of this one's end. Plans follow each other, and their
- * generations have their times. An upload that lands after a removal has no marker. */
+/* Rule 2. The generation is a split's, has no cut, and is no newer than that of the node's newest
+ * plan. Plans follow each other, and rule 1 has excluded an open one, so its plan has ended. The
+ * newest plan's generation counts even if it names no predecessor: an upload that lands after a
+ * removal leaves it so. */
 static bool is_cancelled(const struct msg_archive_task *task, const struct generation_facts *facts)
 {
     const bool is_staged = succession_is_staged(facts) ||
@@ -218,7 +230,7 @@ static bool is_cancelled(const struct msg_archive_task *task, const struct gener
            generation_time_s(facts->generation) <= generation_time_s(task->next_generation);
 }
 
-/* Nobody writes to the generations that a split has ended, so those needn't be quiet first. */
+/* Checks the rules of the file's opening, in their order. */
 static bool may_remove(struct archive *archive, struct buf *succession, struct summary *ret_summary)
 {
     const struct msg_archive_task *task = archive->task;
@@ -234,7 +246,7 @@ static bool may_remove(struct archive *archive, struct buf *succession, struct s
         return true;
     if (!summarise(archive, task->own_generation, &own))
         return false;
-    if (!own.is_whole || own.facts.cut == 0 || archive->bucket_count < task->own_bucket_count)
+    if (!own.is_whole || own.facts.cut == 0 || own.facts.bucket_count < task->own_bucket_count)
         return refuse("this node's own generation isn't complete yet, so the other one may be the "
                       "only backup: see `sierradb cluster status`");
     if (own.lacks_key)

@@ -1,17 +1,19 @@
 /* Answers reads with STATE, which tell a client what it needs for a later ECOMMIT: a stream's first
- * and last version, whether its start is whole, trimmed or deleted, and a token. The token is the
- * partition's watermark at the read.
+ * and last version, its start, and a token. The token is the partition's watermark at the page.
  *
- * A page that ends an untrimmed stream tells its whole state. Otherwise the bucket is asked for the
- * stream's ends, and for its first event: if the stream began lower when that was appended, its
- * start was trimmed. If not, or if there is none, the stream has been empty. It counts as deleted
- * only if the deletion log has an erasure of all its earlier versions. That record lies between the
- * last event that is gone and the first one that is left, and buckets find it by its type.
+ * The rule for the start of a stream whose first version is F:
+ * - It is "whole" if F is 0.
+ * - It is "deleted" if one deletion left the stream empty at F, and erased all versions below F
+ *   (deletion_erases_start). That is, its record precedes event F, if there is such an event.
+ * - It is "trimmed" in every other case, also if several deletions have erased all that is gone.
  *
- * A *watermark* says how far a partition's sequences have got. The *deletion log* is the stream
- * `$deletions` of each partition, with one record for each deletion. The functions below are a
- * chain of callbacks, each of which takes a bucket's reply and asks the next question or
- * answers. */
+ * A page that ends a stream with F = 0 tells the whole state. Otherwise each step asks the bucket:
+ * 1. on_ends gets F and the last version. If no event is left, step 2 is skipped.
+ * 2. on_first gets event F, whose sequence ends the search. If the stream began below F when that
+ *    was appended, no record can fit. If F has risen meanwhile, the steps begin again.
+ * 3. on_last_gone gets event F - 1, whose sequence begins the search. This step only saves work.
+ * 4. on_erasures searches the deletion log between the two, backwards.
+ * An error in any step but 3 is the reply, so an unreadable record never counts as "trimmed". */
 #include "netd/commands/commit/commit.h"
 
 #include <stdio.h>
