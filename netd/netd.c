@@ -520,7 +520,7 @@ static void find_overloads(struct netd *netd, uint64_t now_ms)
     const struct peers *peers = cluster_peers(services->cluster);
     struct coordinator_stats transactions;
     coordinator_get_stats(services->coordinator, &transactions);
-    const uint64_t reads_ms = max_u64(waits.reads_ms, places_wait_ms(&services->order.places));
+    const uint64_t reads_ms = max_u64(waits.reads_ms, merge_slots_wait_ms(&services->order.slots));
     const uint64_t link_ms = peers != NULL ? peers_backlog_ms(peers) : 0;
     netd->clients.reads_queue = reads_ms > 0;
     overloads_update(&netd->overloads,

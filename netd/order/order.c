@@ -1,6 +1,6 @@
 /* Drives the modules with which netd reads the events of all buckets in the order of their
  * positions: scans of the logs, the live hub that merges new events, the leaders' promises about
- * the ends of their logs, and the slots ("places") that limit concurrent merges. None of them calls
+ * the ends of their logs, and the slots that limit concurrent merges. None of them calls
  * its users back directly. They move a waiter to the list base.ready instead, and order_run wakes
  * those, in turn with the live hub's merges, until neither has anything left to do. So a user may
  * do anything when it is woken, even free itself.
@@ -17,7 +17,7 @@ void order_init(struct order *order, struct router *router, const struct config 
                                      .bucket_count = config->bucket.count,
                                      .timeout_ms = config->network.request_timeout_ms,
                                      .now_ms = now_ms}};
-    places_init(&order->places, &order->base);
+    merge_slots_init(&order->slots, &order->base);
     gaps_init(&order->gaps, now_ms);
     order->promises = promises_new(&order->base);
     order->live = live_new(&order->base, order->promises);
@@ -88,7 +88,7 @@ void order_tick(struct order *order, uint64_t now_ms)
 {
     order->base.now_ms = now_ms;
     live_tick(order->live);
-    places_tick(&order->places);
+    merge_slots_tick(&order->slots);
     for (unsigned i = 0; i < ORDER_PAUSED_MAX; i++) {
         if (order->paused[i] == NULL || merged_scan_is_fresh(order->paused[i]))
             continue;

@@ -2,9 +2,9 @@
  * the modules of the folder, and reader.h is their interface. The module is pure. */
 #pragma once
 
-#include "netd/order/merged_scan.h"
 #include "netd/order/live.h"
-#include "netd/order/places.h"
+#include "netd/order/merge_slots.h"
+#include "netd/order/merged_scan.h"
 #include "proto/gaps.h"
 
 #define ORDER_PAUSED_MAX 8U
@@ -14,7 +14,7 @@ struct order {
     struct order_base base;
     struct promises *promises;
     struct live *live;
-    struct places places;
+    struct merge_slots slots;
     struct merged_scan *paused[ORDER_PAUSED_MAX]; /* scans between two pages; NULL: a free slot */
     struct gaps gaps;             /* ranges in which filtered readers have found nothing */
     struct order_waiters ticking; /* The next order_tick wakes these. */

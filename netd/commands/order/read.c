@@ -27,7 +27,7 @@
 
 /* XREAD and ESCAN answer after this time with what they have. */
 #define GATHER_MS_MAX 1000U
-/* A read of more events always waits for a place (netd/order/places.h), unless it may block. */
+/* A read of more events always waits for a slot (order/merge_slots.h), unless it may block. */
 #define SHORT_COUNT_MAX 64U
 /* The option WHOLE adds at most this many events to a page, to end it between transactions. */
 #define WHOLE_MORE_MAX 1000U
@@ -41,7 +41,7 @@ struct ordered_read {
     void (*step)(struct ordered_read *read);
     struct order_filters filters;
     struct order_reader reader;
-    struct place place;
+    struct merge_slot slot;
     struct store_end end;
     uint64_t late_ms;
     uint64_t found; /* events in `body` */
@@ -143,8 +143,8 @@ static void on_turn(struct request *request)
     const struct ordered_args *asked = &read->asked;
     struct order *order = &request->services->order;
     if (read->late_ms == 0 && !asked->block && !asked->after_end &&
-        (asked->count > SHORT_COUNT_MAX || places_are_scarce(&order->places)))
-        places_ask(&order->places, &read->place, &read->reader.alarm);
+        (asked->count > SHORT_COUNT_MAX || merge_slots_are_scarce(&order->slots)))
+        merge_slots_ask(&order->slots, &read->slot, &read->reader.alarm);
     else
         order_wake(order, &read->reader.alarm);
 }
@@ -154,7 +154,7 @@ static void on_wake(void *ctx)
     struct ordered_read *read = ctx;
     if (read->late_ms == 0)
         read->late_ms = services_now_ms(read->request->services) + GATHER_MS_MAX;
-    if (read->place.state != PLACE_REFUSED) {
+    if (read->slot.state != SLOT_REFUSED) {
         read->step(read);
         return;
     }
@@ -519,7 +519,7 @@ static void release(struct request *request)
     struct ordered_read *read = request->ordered;
     block_end(request);
     hubs_charge(request->services->hubs, -(int64_t)read->charged);
-    places_leave(&request->services->order.places, &read->place, read->is_answered);
+    merge_slots_leave(&request->services->order.slots, &read->slot, read->is_answered);
     router_cancel(request->services->router, &request->call);
     deletion_merge_free(read->deletions);
     reader_release(&read->reader);
