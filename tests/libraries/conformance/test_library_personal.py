@@ -3,6 +3,7 @@
 The fixtures are those of personal.py, and support.boxes judges the stored bytes. A Marked is a personal field, and a
 Draft an event with such fields. The scenarios are those of clients/SCENARIOS.md."""
 
+import contextlib
 import json
 from concurrent.futures import ThreadPoolExecutor
 
@@ -10,7 +11,7 @@ import pytest
 from driver import TESTED, RemoteClient
 from driver_values import Draft, Marked
 from personal import IS_SEALED, OTHER_SECRET, SECRET, VALUE, order_of, requests_of, values
-from sierradb import DecodingError, Group, NewEvent, UnavailableError
+from sierradb import DecodingError, Group, NewEvent, RefusedError, UnavailableError
 from support import boxes
 from support.timing import DEADLINE_S
 from vectors import VECTORS
@@ -81,6 +82,15 @@ def test_decisions_and_handlers_seal(app, place):
     for stream, subject in (place.stream, place.ann), (place.other_stream, place.bob):
         assert [unsealed(place, payload) for payload in place.payloads(stream)] == [order_of(subject)]
     assert {"sealed_version", "causation_id"} <= next(app.read(place.other_stream)).meta.keys()
+
+
+def test_a_server_without_commits_gets_no_value(watched, lossy, place):
+    """Python's library has other commands for such a server, and must seal or refuse there too. (Scenario P1.)"""
+    event, lossy[0].renamed["ECOMMIT"] = place.order(place.ann), "UNKNOWN"
+    for call in lambda: watched.append(event), lambda: watched.decide(lambda view: event):
+        with contextlib.suppress(RefusedError, ValueError):
+            call()
+    assert "ECOMMIT" in lossy[0].commands and VALUE not in repr(requests_of(lossy[0]))
 
 
 def test_a_field_without_a_value_needs_no_secret_and_no_key(db, app, place):

@@ -43,7 +43,7 @@ def read_in_a_decision(db, source):
 
 def each_way_to_read(db, place, position, count):
     """Yields the name and the events of each way to read the stream, whose `count` events one command has stored."""
-    query, group = Query(place.stream, match=[place.pattern]), os.urandom(4).hex()
+    query, group = Query(place.stream, tags=[place.name], match=[place.pattern]), os.urandom(4).hex()
     for name, source in ("stream", place.stream), ("category", place.key), ("query", query):
         yield name, list(db.read(source))
         yield f"{name}, backwards", list(db.read(source, backwards=True))[::-1]
@@ -75,7 +75,7 @@ def store_order(place, subject, key):
 
 def test_each_way_to_read_opens_fields_and_sees_a_subject_forgotten(app, db, place):
     """(Scenarios P7, P8 and P10.)"""
-    events = place.order(place.ann), place.order(place.bob)
+    events = [place.order(subject, tags=[place.name]) for subject in (place.ann, place.bob)]
     position, stored = app.decide(lambda view: events, "form 1", scope=place.stream).position, place.payloads()
     for value in VALUE, None:
         for way, found in each_way_to_read(app, place, position, len(events)):
