@@ -1,14 +1,6 @@
-/* Draws conclusions about the archive and about erasures from a cluster's report, in which each
- * node has a *note* on what it ships. The command line and netd share these functions and texts.
- *
- * A bucket's state is that of the live node with the highest term. An erasure counts as done on a
- * node only if its live replica says so, the node is known to have none, or it was removed and is
- * gone. A missing or unreadable note is an empty one.
- *
- * To *ship* a bucket is to upload its log to the archive, which its leader's node does.
- * `erased_idx` is the log entry up to which all erased content is gone. A *cut* is a position in
- * the global order up to which the archive can be restored consistently. A *generation* is the
- * archive's folder for a store since its creation or last restore. */
+/* A bucket's state in the archive is that of the live node with the highest term. An erasure counts
+ * as done on a node only if its live replica says so, the node is known to have none, or it was
+ * removed and is gone. The command line and netd share these functions and texts. */
 #include "proto/archive.h"
 
 const char *archive_wait_text(uint64_t waits)

@@ -1,16 +1,10 @@
-/* Finds which of many waiting filters want a new event, without running them all.
+/* Indexes each waiter (a *set*) by the hashes of its clues. An event looks up those of its own
+ * tags, type, key and partition, and of each piece of its stream's name that is as long as some
+ * clue. Only the sets that are found run their filters. So no wanted event is missed, and a wrong
+ * find costs only time.
  *
- * Each waiter (a *set*) is indexed by *clues*, of which every event that it wants has at least one:
- * a tag, an event type, a partition key, a partition, or a prefix or part of the stream's name. An
- * event looks up the hashes of its own tags, type, key and partition, and of each piece of its
- * stream's name that is as long as some clue. Only the sets that are found run their filters.
- *
- * So no wanted event is missed, and a wrong find costs only time. After one, a set switches to its
- * next kind of clue, which may be rarer.
- *
- * A set has up to two filters, which an event must both pass. A filter's *items* are alternatives,
- * each with tags that must all be present and with event types, which the code calls names. Events
- * come in *batches*: a set that is found gets a bit for each event that it may want. */
+ * A set has up to two filters, which an event must both pass. Events come in batches: a set that is
+ * found gets a bit for each event that it may want. */
 #include "proto/clues.h"
 
 #include <stdlib.h>

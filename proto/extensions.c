@@ -1,12 +1,6 @@
-/* Writes, checks and reads an event's *extensions*: a schedule, the record of a command, a change
- * of retention, or a deletion's outcomes. A list is a row of items, each a byte for its kind, a
- * varint length, and that many bytes. A valid list has either only kinds that are the event's
- * content or none of them, and a command's record comes first. Readers check an item before they
- * use it.
- *
- * Extensions are the fields that only some events have, and travel as the same bytes in requests,
- * the log and replies. The kinds below EXTENSION_RETENTION are *content*, which readers get. The
- * others are bookkeeping in the events of `$deletions`, the deletion log. */
+/* Writes, checks and reads lists of extensions. In a valid list, a command's record comes first.
+ * The kinds below EXTENSION_RETENTION are content, and the others occur only in `$deletions`.
+ * Readers check an item before they use it. */
 #include "proto/extensions.h"
 
 #include "common/limits.h"

@@ -1,5 +1,4 @@
-/* The *faults* of a node that serves badly although its processes run, such as an expired
- * certificate. Each kind has a name for metrics, a description, and a flag for whether it makes the
+/* Each kind of fault has a name for metrics, a description, and a flag for whether it makes the
  * node unready. A fault's reason is cut to one short line, so that it fits into the statistics. */
 #include "proto/faults.h"
 

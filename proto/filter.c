@@ -1,17 +1,9 @@
-/* Decides whether an event passes a reader's filter. It must have one of the event types, match one
- * of the stream patterns, match one of the *items* (all of the item's tags, and one of its types),
- * and have the partition key; a part that the filter lacks passes all. The records of the deletion
- * log pass only if a pattern asks for them.
- *
- * Filters are read once from the list that travels; events are compared with views into it. A
+/* Filters are read once from the list that travels; events are compared with views into it. A
  * stream's name is matched against all patterns at once, by a binary search among their prefixes.
  * Likewise, each tag of an event is searched for once among the tags of all items.
  *
- * The list consists of filter_word records. A pattern's *prefix* is its literal text before the
- * first wildcard. Each sorted prefix has in `shorter` the index of the nearest earlier one that it
- * begins with, or -1. The code calls event types *names*. The deletion log is the stream
- * `$deletions`. An empty list yields the NULL filter, which callers take to pass everything, the
- * deletion log too; they must not give it to filter_passes, filter_fits or filter_cost. */
+ * A pattern's *prefix* is its literal text before the first wildcard. Each sorted prefix has in
+ * `shorter` the index of the nearest earlier one that it begins with, or -1. */
 #include "proto/filter.h"
 
 #include <stdlib.h>

@@ -1,16 +1,10 @@
-/* Remembers *gaps*: ranges of a partition, or of the global order, in which a filter is known to
- * match no event. A reader that polls for rare events can then skip what was scanned before.
+/* Each filter has its gaps in one array, by partition and number. Gaps never touch each other. A
+ * gap covers [from, to), in a partition's sequences or, with GAP_OF_ORDER as its partition, in
+ * positions.
  *
- * A gap may be *open*, which means that it reaches to the end of the log. The caller shows each new
- * event, and one that the filter may want closes its open gaps there. Only a costly scan adds a
- * gap, whereas any scan extends one. Forgetting is always safe, so the filters that were used
- * longest ago go when GAPS_BYTES_MAX is exceeded.
- *
- * Each filter has its gaps in one array, by partition and number. Gaps never touch each other.
- *
- * A gap covers [from, to), in a partition's sequences or, with GAP_OF_ORDER as its partition, in
- * positions. Filters with open gaps are kept in `clues`, an index that finds those which want a new
- * event without running them all. */
+ * The caller shows each new event, and one that the filter may want closes its open gaps there.
+ * Only a costly scan adds a gap, whereas any scan extends one. Forgetting is always safe, and
+ * begins when GAPS_BYTES_MAX is exceeded. */
 #include "proto/gaps.h"
 
 #include <stdlib.h>

@@ -1,17 +1,10 @@
-/* Tells how much of a reader's checkpoint is still valid after the store was restored.
- *
- * Each restore begins a new *history*, which shares the events up to some position with the one
- * before. The *lineage* lists a store's histories, oldest first. A checkpoint is a position and the
- * history that stored it. It is valid up to the lowest `shared` of all later histories, and not at
- * all if it is of another store. A *bare* checkpoint has no history, and is cut only if it lies in
- * a range that a restore has dropped.
+/* A checkpoint is valid up to the lowest `shared` of all histories after its own, and not at all if
+ * it is of another store. A bare one is cut only if it lies in a range that a restore has dropped.
  *
  * A history's record has `shared`, the position up to which it agrees with the history before it,
- * and `parent`, the generation (id) of its backup. The restore has dropped the positions in
- * (restored, bound]. An id is a time in seconds with random bits. A store's first history is begun
- * only by its first read with a checkpoint, so an earlier backup lacks it. In place of the time,
- * that id has a *fingerprint* of the store, by which a restore of such a backup still recognises
- * it. */
+ * and `parent`, the generation of its backup. The restore has dropped the positions in (restored,
+ * bound]. An id is a time in seconds with random bits. That of a store's first history has the
+ * store's fingerprint in place of the time. */
 #include "proto/lineage.h"
 
 #include "common/generation.h"

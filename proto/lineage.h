@@ -5,7 +5,7 @@
  * start or a restore up to the next restore. The *lineage* is the packed list of a store's
  * `history` records, the oldest first.
  *
- * The lineage is in the log of LINEAGE_BUCKET, among the changes of consumer groups. So replicas,
+ * The lineage is in the log of LINEAGE_BUCKET, as one of that bucket's own records. So replicas,
  * backups and the archive have it. The first read with a checkpoint begins it.
  *
  * An earlier backup lacks that first history, so the lineage of its restore begins with the

@@ -1,7 +1,5 @@
-/* Recognises keys, patterns, event types and tags that probably match no event, such as a key with
- * a wildcard. Each function returns advice, or NULL if nothing looks wrong. The advice is only for
- * warnings, because names may have any character, and names with $ could be appended to before they
- * were reserved. */
+/* Advises on keys and filters. The advice is only for warnings, because names may have any
+ * character, and names with $ could be appended to before they were reserved. */
 #include "proto/mismatch.h"
 
 #include "common/glob.h"

@@ -1,6 +1,5 @@
-/* Checks and builds glob patterns for the names of streams. A key such as $ce-order, or a name with
- * its {UUID}, would silently match nothing as a pattern, so it is refused with what to write
- * instead. A name is escaped to match only itself, and a category becomes NAME[-:]*. */
+/* A pattern that would silently match nothing is refused with what to write instead. A name is
+ * escaped to match only itself, and a category becomes NAME[-:]*. */
 #include "proto/pattern.h"
 
 #include "common/stream_name.h"

@@ -1,19 +1,12 @@
-/* Computes the archive's *recovery point*: the time up to which a restore would have all events. A
- * *sample* is the store's newest position at some time of this node's clock.
- *
- * A restore ends at the archive's cut: the lowest of the positions that the buckets have without a
- * gap. The recovery point is the time of the latest sample at or below that cut. So an idle store's
- * point keeps up with the clock, and no clock of another node is involved.
+/* Keeps the samples of the store's position, and compares them with the archive's cut: the lowest
+ * of the positions that the buckets have without a gap. No clock of another node is involved.
  *
  * Invariants:
  * 1. The point advances only while the leaders of all buckets report, and can read their objects.
  * 2. It is never later than the oldest entry that waits for its upload. Entries without events,
  *    such as acknowledgements, don't move the position.
  * 3. It goes back when the cut does. No sample is left for that cut, so the time in its position
- *    counts, as it does for a node that starts beside an outdated archive.
- *
- * A *position* is an event's place in the global order, and is about its time in nanoseconds. The
- * supervisor feeds in samples, and the cluster's reports with each bucket's archived position. */
+ *    counts, as it does for a node that starts beside an outdated archive. */
 #include "proto/recovery_point.h"
 
 #include "common/position.h"

@@ -1,6 +1,6 @@
 /* Tracks the cluster's recovery point: the newest moment whose acknowledged events a restore would
  * have. Each node samples the store's newest position over time. The leaders' reports give the
- * archive's *cut*, the position up to which it has all buckets. The recovery point is the time of
+ * archive's cut, the position up to which it has all buckets. The recovery point is the time of
  * the latest sample at or below the cut, so it keeps up with the clock in an idle store.
  *
  * Pure. Times other than wall_ms are milliseconds of one monotonic clock, and may be negative. */

@@ -1,12 +1,6 @@
-/* Derives the ids of an ECOMMIT's events from its REQUEST id, each event's stream and key, and its
- * number. A repeated request thus has the same ids, and is recognised as a duplicate. The *older*
- * id is the one that the event would have got from the idempotency key "REQUEST-NUMBER", which
- * COMPAT also looks for.
- *
- * ECOMMIT is a transaction in one request, and COMPAT is its option. A REQUEST id that is used
- * again for other events gives other ids. To notice that, a leader looks for the ids that an
- * earlier request may have given a stream: request_ids_of_earlier lists them, for the first few
- * numbers. */
+/* Derives an event's id from the REQUEST id, its stream and key, and its number. The *older* id is
+ * the one that the event would have got from the idempotency key "REQUEST-NUMBER", which ECOMMIT's
+ * COMPAT also looks for. request_ids_of_earlier lists the ids for the first few numbers. */
 #include "proto/request_ids.h"
 
 #include "common/limits.h"

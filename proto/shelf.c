@@ -1,13 +1,6 @@
-/* The *shelf*: a read cache in shared memory, which one bucket's process writes and netd reads
- * without a lock or a message.
+/* Writes and reads the ring and the hash table of the read cache.
  *
- * Events lie in a ring, at *places* that only rise, and each points to the one before it in its
- * stream. A hash table leads from a stream's name to its newest event. The writer moves the *tail*
- * past old events before it overwrites them. A reader copies what it needs, and then checks that
- * the tail hasn't passed it. If it has, or the shelf lacks the answer, the read returns false, and
- * the caller asks the bucket.
- *
- * A partition's *watermark* rises only when a whole transaction is there, so readers never see part
+ * A partition's watermark rises only when a whole transaction is there, so readers never see part
  * of one. The *level* is the time until which the shelf may be taken as current.
  *
  * Everything shared is read and written in words, which a reader acquires and the writer releases.

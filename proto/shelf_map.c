@@ -1,6 +1,5 @@
-/* The system calls for a shelf, the shared read cache of shelf.c. It maps the supervisor's file,
- * writable for the bucket and read-only for netd, and keeps it out of core dumps. It also gives the
- * pages that the shelf no longer uses back to the system, a little at a time. */
+/* Maps the supervisor's file, writable for the bucket and read-only for netd, and keeps it out of
+ * core dumps. The pages that the shelf no longer uses go back to the system, a little at a time. */
 #include "proto/shelf_map.h"
 
 #include <sys/mman.h>

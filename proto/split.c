@@ -1,5 +1,4 @@
-/* Reads and checks the *plan* of a split, which replaces a store's buckets (the parents) by more of
- * them (the children). Also checks that the wanted count and a node's disk allow a split.
+/* Reads and checks a split's plan, and checks that the wanted count and a node's disk allow one.
  *
  * In a valid plan both counts are powers of two, there are more children than parents, and the
  * store gets a new generation. Each child has the same number of different nodes, packed as 16-bit

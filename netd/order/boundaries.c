@@ -1,6 +1,5 @@
-/* Finds where a page of a read in the global order can end without splitting a transaction. Each
- * row is one event, and says how many events its transaction has in all. Transactions may
- * interleave, so each one spans an interval of rows, from its first to its last.
+/* Transactions may interleave, so each one spans an interval of rows, from its first event to its
+ * last. A page's end is found in two steps:
  *
  * 1. The rows are sorted by transaction id, which gives each interval's end.
  * 2. A sweep over the rows keeps the farthest end among the intervals that have begun. The page may

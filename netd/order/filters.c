@@ -1,5 +1,4 @@
-/* Builds the two filters of a read in the global order: one from its key, such as the category
- * $ce-order, and one from `words`, the client's packed MATCH, EVENT and TAGS options. One filter
+/* Builds one filter from the key, and one from `words`, the client's packed options. One filter
  * can't say "this category and that pattern", so an event must pass both.
  *
  * Buckets apply the first filter, and netd the second, so their order affects only speed. The first

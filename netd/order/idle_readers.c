@@ -1,8 +1,5 @@
-/* Lets filtered readers of the global order sleep through the events that they don't want. The
- * caller is the live hub (live.c), which merges all buckets' new events by position. The readers'
- * filters are in an index of *clues* (proto/clues.h), which finds the filters that may match an
- * event. So a new event costs one lookup, however many readers sleep. To wake a reader is to move
- * its waiter to the caller's list.
+/* Keeps the sleeping readers' filters in an index of clues (proto/clues.h), so a new event costs
+ * one lookup, however many readers sleep.
  *
  * The hub has merged all events below `next`. Later ones have arrived up to `newest`. No event that
  * a reader may want has arrived above its `news`.

@@ -1,20 +1,15 @@
-/* The live hub merges the new events of all buckets by position, their place in the global order,
- * once for all readers of this netd. It subscribes to every bucket while it has readers.
- *
+/* Merges the new events of all buckets by position:
  * 1. Each bucket pushes its committed events in order, and they wait in that bucket's queue.
- * 2. A bucket is *covered* up to its last event. It is covered further by a *promise* of its leader
- *    to store nothing up to some position, once the events before that promise have arrived.
+ * 2. A bucket is *covered* up to its last event. A promise (promises.h) covers it further, once the
+ *    events before that promise have arrived.
  * 3. All queued events up to the lowest coverage move to `merged`, in order, and `next` moves past
  *    them. An index by position lets each reader find its place.
- * 4. If events stay queued because some bucket is quiet, a *round* asks all buckets to promise the
- *    newest event's position. Rounds are spaced, so that they cost little under load.
+ * 4. If events stay queued because some bucket is quiet, a *poll* asks all buckets to promise the
+ *    newest event's position. Polls are spaced, so that they cost little under load.
  *
  * The invariant is that `merged` has every event with first <= position < next, in order, and that
  * no further one can appear there. Whenever events may have been missed, such as after a change of
- * the replica or an overflow, skip_to moves both bounds past them. Readers then scan the logs.
- *
- * A promise says that its bucket has no event in (last, closed]. A reader with filters *sleeps* in
- * idle_readers, whose index of filters, `clues`, wakes it only for events that may match. */
+ * the replica or an overflow, skip_to moves both bounds past them. Readers then scan the logs. */
 #include "netd/order/live.h"
 
 #include <stdlib.h>
@@ -31,11 +26,11 @@
 /* The hub stays subscribed this long without readers, for clients that poll with BLOCK. */
 #define LINGER_MS 1000U
 #define RETRY_MS  200U
-/* Rounds are spaced so that a netd sends at most about this many close_req a millisecond. */
+/* Polls are spaced so that a netd sends at most about this many close_req a millisecond. */
 #define CLOSES_PER_MS 4U
-/* A round that follows one for a single event begins at once, with up to this many buckets. */
+/* A poll that follows one for a single event begins at once, with up to this many buckets. */
 #define UNSPACED_BUCKETS_MAX 8U
-/* Events that nobody waits for get a round after this time, or when they take this many bytes. */
+/* Events that nobody waits for get a poll after this time, or when they take this many bytes. */
 #define UNAWAITED_MS    100U
 #define UNAWAITED_BYTES (1U << 20)
 
@@ -83,10 +78,10 @@ struct live {
 
     struct {
         struct order_waiter waiter;
-        uint64_t target; /* the position to close; 0: no round is under way */
+        uint64_t target; /* the position to close; 0: no poll is under way */
         uint64_t due_ms;
-        uint64_t events; /* the events that were merged since the last round began */
-    } round;
+        uint64_t events; /* the events that were merged since the last poll began */
+    } poll;
     struct feed feeds[];
 };
 
@@ -100,7 +95,7 @@ static uint64_t find_covered(struct live *live);
 static void forget_oldest(struct live *live);
 static void merge_up_to(struct live *live, uint64_t last);
 static void add_to_merge(struct live *live, uint32_t bucket, uint64_t last);
-static void run_round(struct live *live);
+static void run_poll(struct live *live);
 
 struct live *live_new(struct order_base *base, struct promises *promises)
 {
@@ -109,7 +104,7 @@ struct live *live_new(struct order_base *base, struct promises *promises)
     live->base = base;
     live->promises = promises;
     live->first = live->next = POSITION_FLOOR;
-    live->round.waiter = (struct order_waiter){.wake = on_promise, .ctx = live};
+    live->poll.waiter = (struct order_waiter){.wake = on_promise, .ctx = live};
     for (uint32_t bucket = 0; bucket < base->bucket_count; bucket++)
         live->feeds[bucket].live = live;
     return live;
@@ -331,9 +326,9 @@ static void stop(struct live *live)
     buf_release(&live->merged);
     buf_release(&live->index);
     merge_release(&live->merge);
-    order_waiter_leave(&live->round.waiter);
-    live->round.waiter.failure.err = ERR_OK;
-    live->round.target = 0;
+    order_waiter_leave(&live->poll.waiter);
+    live->poll.waiter.failure.err = ERR_OK;
+    live->poll.target = 0;
     live->first = live->next;
     live->is_following = false;
 }
@@ -351,20 +346,20 @@ void live_run(struct live *live)
         merge_up_to(live, max_u64(covered, live->next - 1));
     if (idle_readers_may_end(&live->idle_readers, max_u64(live->newest, live->next - 1)))
         idle_readers_wake_all(&live->idle_readers, live->next, &live->base->ready);
-    run_round(live);
+    run_poll(live);
 }
 
-/* Returns when the next round is due: 0 means that none is needed, and 1 at once. */
+/* Returns when the next poll is due: 0 means that none is needed, and 1 at once. */
 uint64_t live_due_ms(const struct live *live)
 {
-    if (live->readers == 0 || live->round.target != 0 || live->newest < live->next)
+    if (live->readers == 0 || live->poll.target != 0 || live->newest < live->next)
         return 0;
     if (LIST_EMPTY(&live->waiters) && live->queued_bytes < UNAWAITED_BYTES)
-        return max_u64(live->round.due_ms, live->stalled_ms + UNAWAITED_MS);
-    const bool is_light = live->round.events <= 1 &&
+        return max_u64(live->poll.due_ms, live->stalled_ms + UNAWAITED_MS);
+    const bool is_light = live->poll.events <= 1 &&
                           live->base->bucket_count <= UNSPACED_BUCKETS_MAX &&
-                          live->round.waiter.failure.err == ERR_OK;
-    return is_light ? 1 : max_u64(live->round.due_ms, 1);
+                          live->poll.waiter.failure.err == ERR_OK;
+    return is_light ? 1 : max_u64(live->poll.due_ms, 1);
 }
 
 static void on_promise(void *ctx)
@@ -420,7 +415,7 @@ static void merge_up_to(struct live *live, uint64_t last)
             const struct merged_event merged = {.position = entry.key, .at = live->merged.len};
             BUF_PUSH(struct merged_event, &live->index, merged);
             buf_append(&live->merged, feed->queue.ptr + feed->taken, stored_event_len(&head));
-            live->round.events++;
+            live->poll.events++;
         }
         feed->taken += stored_event_len(&head);
         merge_remove_first(&live->merge);
@@ -454,24 +449,24 @@ static void add_to_merge(struct live *live, uint32_t bucket, uint64_t last)
     feed->taken = 0;
 }
 
-/* Step 4. One round runs at a time. It lasts until its target is merged, because a promise may be
+/* Step 4. One poll runs at a time. It lasts until its target is merged, because a promise may be
  * ahead of the replica that pushes the events. */
-static void run_round(struct live *live)
+static void run_poll(struct live *live)
 {
     const uint64_t now_ms = live->base->now_ms;
-    struct order_waiter *waiter = &live->round.waiter;
-    if (live->round.target < live->next)
-        live->round.target = 0;
+    struct order_waiter *waiter = &live->poll.waiter;
+    if (live->poll.target < live->next)
+        live->poll.target = 0;
     const uint64_t due_ms = live_due_ms(live);
     if (due_ms != 0 && now_ms >= due_ms) {
-        live->round.target = live->newest;
-        live->round.due_ms = now_ms + max_u64(live->base->bucket_count / CLOSES_PER_MS, 1);
-        live->round.events = 0;
+        live->poll.target = live->newest;
+        live->poll.due_ms = now_ms + max_u64(live->base->bucket_count / CLOSES_PER_MS, 1);
+        live->poll.events = 0;
         waiter->failure.err = ERR_OK;
     }
-    if (live->round.target != 0 &&
-        promises_close_all(live->promises, live->round.target, waiter) == ORDER_FAILED) {
-        live->round.target = 0;
-        live->round.due_ms = now_ms + RETRY_MS;
+    if (live->poll.target != 0 &&
+        promises_close_all(live->promises, live->poll.target, waiter) == ORDER_FAILED) {
+        live->poll.target = 0;
+        live->poll.due_ms = now_ms + RETRY_MS;
     }
 }

@@ -48,8 +48,8 @@ void live_on_bucket_lost(struct live *live, uint32_t bucket);
 void live_on_bucket_up(struct live *live, uint32_t bucket);
 
 /* --- from order.c --- */
-/* Merges what has arrived, and begins a round of promises if one is due. */
+/* Merges what has arrived, and begins a poll of promises if one is due. */
 void live_run(struct live *live);
 void live_tick(struct live *live);
-/* Returns when live_run must begin a round, or 0. */
+/* Returns when live_run must begin a poll, or 0. */
 uint64_t live_due_ms(const struct live *live);

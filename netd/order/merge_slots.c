@@ -1,7 +1,5 @@
-/* Limits how many reads in the global order merge the buckets' logs at a time, because each needs
- * memory and several requests to every bucket. It is a semaphore with a FIFO queue and an adaptive
- * number of slots. A read is AWAITED, and then either TAKEN or REFUSED; in both cases
- * its waiter is woken. At each tick:
+/* A semaphore with a FIFO queue and an adaptive number of slots. A read is AWAITED, and then either
+ * TAKEN or REFUSED; in both cases its waiter is woken. At each tick:
  *
  * 1. If the router has a queue of reads, the slots shrink to 3/4 of those in use, and count as
  *    *scarce* for a while. If its flow control would allow more reads, they grow by one, up to

@@ -1,5 +1,5 @@
-/* Merge slots limit how many ordered reads merge at a time. The others wait, first come
- * first served. The module is pure.
+/* Merge slots limit how many ordered reads merge at a time. The others wait, first come first
+ * served. The module is pure.
  *
  * Long reads share their memory, and with too small a share a read asks for tiny chunks and reads
  * its events twice. A merge also asks its buckets several times: if it had to queue in the router

@@ -1,12 +1,11 @@
-/* Reads a range of the global order from stored events, by a k-way merge of all buckets' logs by
- * position. Any replica may serve a bucket's events, in chunks. Each bucket is a *source*, with a
- * chunk that is being merged, and perhaps the next one at hand or requested.
+/* A k-way merge of all buckets' logs by position. Each bucket is a *source*, with a chunk that is
+ * being merged, and perhaps the next one at hand or requested.
  *
  * A heap orders the sources by their next event. A source without an event stays in the heap, under
  * the lowest position at which it may still have one. When such a source is on top, the merge
  * waits:
  * 1. If its replica has more events, the next chunk is requested.
- * 2. If its replica's log has ended, its leader is asked for a *promise* to store nothing up to the
+ * 2. If its replica's log has ended, its leader is asked for a promise to store nothing up to the
  *    highest known position (promises.h). The source then skips to that position, or first reads
  *    the events before the promise that its replica lacked.
  * 3. If the range reaches beyond all that is known, it is cut at the end of the store.
@@ -15,13 +14,8 @@
  * earlier one, or can ever store one. A reverse scan mirrors this, and also needs a promise for its
  * starting position.
  *
- * merged_scan_peek never blocks: it returns ORDER_PENDING, and the scan's waiter is woken later. A
- * promise says that the bucket has no event in (last, closed]. Between two pages of a client, a
- * scan may be paused with the chunks that it holds.
- *
  * A chunk's `watermark` is its replica's last position, and a replica answers a request only once
- * it has reached the cursor's `need`. POSITION_OLD_END lies below all stored positions, and above
- * those computed for events that were stored without one. */
+ * it has reached the cursor's `need`. */
 #include "netd/order/merged_scan.h"
 
 #include <stdlib.h>
@@ -148,7 +142,7 @@ void merged_scan_free(struct merged_scan *scan)
 bool merged_scan_pause(struct merged_scan *scan)
 {
     scan->waiter = NULL;
-    return !scan->range.reverse && scan->taken >= PAGE_EVENTS_MIN && scan->end.round == 0 &&
+    return !scan->range.reverse && scan->taken >= PAGE_EVENTS_MIN && scan->end.poll == 0 &&
            scan->failure.err == ERR_OK && scan->consistency != CONSISTENCY_LINEARIZABLE &&
            merge_first(&scan->merge) != NULL && merged_scan_is_fresh(scan);
 }
@@ -315,7 +309,7 @@ static enum order_step advance(struct source *source)
     const uint64_t upper = scan->range.reverse ? source->cursor.from : scan->range.to;
     if (scan->known_end == 0)
         scan->known_end = highest;
-    if (source->cursor.from > scan->known_end && (upper > highest || scan->end.round != 0))
+    if (source->cursor.from > scan->known_end && (upper > highest || scan->end.poll != 0))
         return find_end(scan);
     /* The other buckets whose logs have ended will need a promise too, so all are asked at once. */
     bool has_moved = false;

@@ -1,9 +1,5 @@
-/* Drives the modules with which netd reads the events of all buckets in the order of their
- * positions: scans of the logs, the live hub that merges new events, the leaders' promises about
- * the ends of their logs, and the slots that limit concurrent merges. None of them calls
- * its users back directly. They move a waiter to the list base.ready instead, and order_run wakes
- * those, in turn with the live hub's merges, until neither has anything left to do. So a user may
- * do anything when it is woken, even free itself.
+/* Drives the modules of this folder. They move waiters to the list base.ready, and order_run wakes
+ * those, in turn with the live hub's merges, until neither has anything left to do.
  *
  * The file also keeps up to ORDER_PAUSED_MAX scans between a client's pages. A paused scan is only
  * a cache: it is reused if it would give the same events as a new one, and a tick frees it once it

@@ -1,21 +1,14 @@
-/* Collects the leaders' promises about the ends of their logs. A reader of the global order may
- * deliver an event only when no bucket can store one at an earlier position. A promise says that
- * its bucket has no event in (last, closed], and never will. A function that lacks one returns
- * ORDER_PENDING, and wakes its waiter later. The file sends close_req in two ways:
- *
- * 1. To *close* a position in one bucket: the leader promises to store nothing at or below it. One
- *    request per bucket is in flight, for the highest position that any bucket has reached. If
- *    somebody needs a higher one meanwhile, another request follows.
- * 2. To learn the *heads*, the last positions of all buckets. These questions go out in *rounds*,
- *    and each reply waits for a proof of leadership. A search for the end of the store uses only a
- *    round that began after it, so it covers every append that was acknowledged before.
+/* Sends close_req in two ways:
+ * 1. To close a position in one bucket. One request per bucket is in flight, for the highest
+ *    position that any bucket has reached. If somebody needs a higher one meanwhile, another
+ *    request follows.
+ * 2. To learn the heads of all buckets. These questions go out together, as a poll, and each reply
+ *    waits for a proof of leadership. A search for the end of the store uses only a poll that began
+ *    after it, so it covers every append that was acknowledged before.
  *
  * A promise is durable at its leader, and stays true for good. So a bucket's `closed` only rises,
  * and nothing here is ever invalidated. A failure is passed to the waiters, and is not retried
- * here.
- *
- * A *position* is an event's place in the global order. POSITION_OLD_END lies just below all stored
- * ones, and is the end of a store that has none. */
+ * here. */
 #include "netd/order/promises.h"
 
 #include <stdlib.h>
@@ -45,16 +38,16 @@ struct start_gap {
 struct promises {
     struct order_base *base;
     uint64_t highest;
-    struct start_gap gap; /* the result of the last round of heads that succeeded */
+    struct start_gap gap; /* the result of the last poll of heads that succeeded */
     struct {
-        uint64_t begun; /* the number of the latest round */
-        uint32_t open;  /* the round's questions without a reply */
+        uint64_t begun; /* the number of the latest poll */
+        uint32_t open;  /* the poll's questions without a reply */
         bool is_empty;  /* Both this and `gap` follow from its replies so far. */
         struct start_gap gap;
-        /* the waiters for this round; `next` has those for the next one */
+        /* the waiters for this poll; `next` has those for the next one */
         struct order_waiters now;
         struct order_waiters next;
-        uint64_t answered; /* the last round that succeeded */
+        uint64_t answered; /* the last poll that succeeded */
         bool was_empty;
     } heads;
     struct bucket_end buckets[];
@@ -65,9 +58,9 @@ static void ask(struct question *question, uint32_t bucket, uint64_t position,
 static void ask_close(struct promises *promises, uint32_t bucket);
 static void on_closed(struct call *call, const struct msg *reply);
 static void keep(struct promises *promises, uint32_t bucket, struct promise promise);
-static void begin_round(struct promises *promises);
+static void begin_poll(struct promises *promises);
 static void on_head(struct call *call, const struct msg *reply);
-static void end_round(struct promises *promises, const struct order_failure *failure);
+static void end_poll(struct promises *promises, const struct order_failure *failure);
 
 struct promises *promises_new(struct order_base *base)
 {
@@ -162,23 +155,23 @@ enum order_step promises_close_all(struct promises *promises, uint64_t position,
     return all;
 }
 
-/* A round that is under way may have missed an append, so only the next one counts. */
+/* A poll that is under way may have missed an append, so only the next one counts. */
 enum order_step promises_heads(struct promises *promises, struct store_end *end,
                                struct order_waiter *waiter)
 {
     if (waiter->failure.err != ERR_OK)
         return ORDER_FAILED;
-    if (end->round == 0)
-        end->round = promises->heads.begun + 1;
-    if (end->position == 0 && promises->heads.answered >= end->round) {
+    if (end->poll == 0)
+        end->poll = promises->heads.begun + 1;
+    if (end->position == 0 && promises->heads.answered >= end->poll) {
         end->position = promises->highest;
         end->is_empty = promises->heads.was_empty;
     }
     if (end->position != 0)
         return ORDER_READY;
     if (promises->heads.open == 0)
-        begin_round(promises);
-    order_waiter_join(waiter, promises->heads.begun >= end->round ? &promises->heads.now
+        begin_poll(promises);
+    order_waiter_join(waiter, promises->heads.begun >= end->poll ? &promises->heads.now
                                                                   : &promises->heads.next);
     return ORDER_PENDING;
 }
@@ -235,7 +228,7 @@ static void keep(struct promises *promises, uint32_t bucket, struct promise prom
     order_waiters_move(&end->waiters, &promises->base->ready, NULL);
 }
 
-static void begin_round(struct promises *promises)
+static void begin_poll(struct promises *promises)
 {
     promises->heads.begun++;
     promises->heads.open = promises->base->bucket_count;
@@ -254,7 +247,7 @@ static void on_head(struct call *call, const struct msg *reply)
     promises->heads.open--;
     if (reply->tag != TAG_close_reply) {
         const struct order_failure failure = order_failure_of(call->bucket, reply);
-        end_round(promises, &failure);
+        end_poll(promises, &failure);
         return;
     }
     promises_learn(promises, call->bucket, reply->u.close_reply.last);
@@ -263,11 +256,11 @@ static void on_head(struct call *call, const struct msg *reply)
     gap->last = max_u64(gap->last, reply->u.close_reply.last_before_term);
     gap->next = min_u64(gap->next, reply->u.close_reply.first_in_term);
     if (promises->heads.open == 0)
-        end_round(promises, NULL);
+        end_poll(promises, NULL);
 }
 
-/* The waiters for the next round are woken too, and begin it themselves. */
-static void end_round(struct promises *promises, const struct order_failure *failure)
+/* The waiters for the next poll are woken too, and begin it themselves. */
+static void end_poll(struct promises *promises, const struct order_failure *failure)
 {
     for (uint32_t bucket = 0; bucket < promises->base->bucket_count; bucket++) {
         struct question *head = &promises->buckets[bucket].head;

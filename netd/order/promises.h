@@ -2,9 +2,10 @@
  * 5.10). The module is pure.
  *
  * A reader may deliver an event only when no bucket can store an earlier one any more. A bucket
- * shows that by a later event. Otherwise its leader is asked to *close* the position: to promise
- * that it stores nothing at or below it. Only positions that some bucket has reached are ever
- * closed, so an idle store writes nothing. All who wait for the same bucket share one request. */
+ * shows that by a later event. Otherwise its leader is asked to *close* the position. Its *promise*
+ * says that the bucket has no event in (last, closed], and never will. Only positions that some
+ * bucket has reached are ever closed, so an idle store writes nothing. All who wait for the same
+ * bucket share one request. */
 #pragma once
 
 #include "netd/order/base.h"
@@ -50,8 +51,8 @@ enum order_step promises_close_all(struct promises *promises, uint64_t position,
 
 /* A search for the end of the store. It begins zeroed. */
 struct store_end {
-    uint64_t round; /* the round of questions that it waits for; 0: none yet */
-    /* Once that round is answered, this is at or above every event that was acknowledged anywhere
+    uint64_t poll; /* the poll of questions that it waits for; 0: none yet */
+    /* Once that poll is answered, this is at or above every event that was acknowledged anywhere
      * when the search began. It is at least POSITION_OLD_END. */
     uint64_t position;
     bool is_empty; /* No bucket has ever had an event. */

@@ -1,7 +1,5 @@
-/* Reads the events of all buckets in the order of their positions, for a range or a subscription. A
- * reader that *follows* waits for new events. The live hub (live.c) merges those once for all
- * readers, and keeps the latest few MiB. A reader's whole state is range.from, the next position.
- * Each peek chooses where the next event comes from:
+/* A reader's whole state is range.from, the next position. Each peek chooses where the next event
+ * comes from:
  *
  * 1. From the live hub, if the reader follows new events and the hub still has that position.
  * 2. Otherwise from a scan of the buckets' logs. A follower's scan ends just below the hub's first
@@ -11,8 +9,7 @@
  * For the same reason a scan can be dropped at any time, as it is after a pause.
  *
  * Buckets apply the first filter to a scan. This file applies the second, and both to the hub's
- * events. A filtered reader that finds nothing records that range as a *gap*, which the next reader
- * with the same filters skips. */
+ * events. A filtered reader that finds nothing records that range as a gap (proto/gaps.h). */
 #include "netd/order/reader.h"
 
 #include "common/assert.h"

@@ -1,6 +1,5 @@
-/* Small helpers for the project's own blocking RESP clients: they send a command and read its
- * reply, log in with HELLO, acknowledge a subscription's events, and look for an error code or a
- * map's field in a reply. Results are views into the reply. */
+/* Sends a command and reads its reply, logs in with HELLO, acknowledges a subscription's events,
+ * and looks for an error code or a map's field in a reply. */
 #include "proto/client/commands.h"
 
 #include <inttypes.h>

@@ -6,12 +6,8 @@
  * 3. refill_write copies the intact entries, and fills each gap with the found event, or with a
  *    placeholder that reads as erased.
  *
- * Every intact event keeps its id, version, sequence and position. Each kind of loss that can
- * mislead a client gets a warning. If the remains contradict each other, the restore fails rather
- * than guess.
- *
- * A sequence is an event's number in its partition, and has no gaps. A `choice` describes the
- * backup's log that the restore uses for a bucket, and is updated to the new log. */
+ * Each kind of loss that can mislead a client gets a warning. If the remains contradict each other,
+ * the restore fails rather than guess. The bucket's `choice` is updated to the new log. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -1,7 +1,5 @@
-/* Makes the backup of a running node a consistent cut over all buckets: its events are then a
- * prefix of the global order, in which each event has a position. A *point* is the last committed
- * entry that the backup takes of one log. The buckets are asked at slightly different times, so
- * their first points may include an effect without its cause.
+/* The buckets are asked for their points at slightly different times, so the first points may
+ * include an effect without its cause. Three steps mend that:
  *
  * 1. EPOSITION gives a position at or above every event that those points cover. No bucket stores
  *    an event at or below it afterwards.

@@ -1,10 +1,5 @@
-/* Turns the *points* of a running node into one consistent cut. A point is the last entry that a
- * backup takes of a bucket's log. After this, the events up to the points are a prefix of `$all`.
- *
- * The first points are taken, then EPOSITION, then the second points. What a first point covers was
- * caused by events at or below that position, and the second points cover all those events. So each
- * log ends at its first point or at its last transaction that begins at or below the position,
- * whichever is later. */
+/* Turns the points of a running node into one consistent cut, so that the events up to them are a
+ * prefix of `$all`. A *point* is the last entry that a backup takes of a bucket's log. */
 #pragma once
 
 #include "bucketd/core/log/log.h"

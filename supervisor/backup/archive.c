@@ -9,8 +9,7 @@
  * 4. It renames the directory to DATADIR_RESTORED_DIR, and asks the node to start again on it. If
  *    the node refuses, the rename is undone.
  *
- * The command succeeds only if the node's meta.json then has the restored *generation*, the new id
- * that each restore gives a store. */
+ * The command succeeds only if the node's meta.json then has the restored generation. */
 #include "supervisor/backup/archive.h"
 
 #include <stdlib.h>

@@ -10,14 +10,7 @@
  * 7. The chosen backups match their checksums. This is late, because it reads all their files.
  * 8. The segments of each chosen log fit together.
  *
- * The first demand that fails is explained on stderr.
- *
- * A *source* is one of the backups to restore from. It is *unpacked* if it was just downloaded from
- * the archive, and then its checksums aren't checked. --truncate gives up a bucket's log after its
- * first corruption, and --accept-loss only its corrupt events. To *divide* is to restore into more
- * buckets. `member` is the running, empty node that the data is for, or NULL if it is for a single
- * node that doesn't run. A `choice` is one backup's log of a bucket, and a *position* is a place in
- * the global order of events. */
+ * The first demand that fails is explained on stderr. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

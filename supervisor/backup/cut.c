@@ -1,7 +1,5 @@
-/* `restore --truncate`: makes one bucket's restored log intact, at the price of everything after
- * its first corruption. cut_log gets the first corrupt segment, and updates *segments and *ret_end
- * only if entries are lost. A checkpoint is the log's state at the start of a segment, which the
- * segment stores.
+/* cut_log gets the first corrupt segment, and updates *segments and *ret_end only if entries are
+ * lost.
  *
  * 1. The corrupt segment is rewritten with its entries before the corruption (prefix.h). If not
  *    even its beginning can be read, it is dropped whole.

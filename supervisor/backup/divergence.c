@@ -1,6 +1,4 @@
-/* Refuses a restore from several backups that have diverged. Two restores of one backup keep its
- * cluster id, terms and indexes, and then go separate ways, so their backups must not be mixed. A
- * `source` is a backup, and a `choice` its log of one bucket. Each pair of backups gets two tests:
+/* Gives each pair of backups two tests:
  *
  * 1. For each bucket that both have, their hash chains must be equal at the last entry that both
  *    know to be committed. The chain covers all earlier entries, so one comparison is enough.

@@ -1,11 +1,9 @@
-/* `restore --buckets`: divides each bucket of a backup into several. Partitions never split: each
- * moves as a whole to one of its bucket's *children*, so events keep their versions and sequences.
- * The new number of buckets must be a power of two, from the old number up to that of the
- * partitions.
+/* Opens the children's directories, and lets the division read the parent's log once for all of
+ * them. If there are more children than the limit of open files allows, it makes several passes.
  *
- * bucketd/core/division.h does the division itself: it reads the parent's log once, and writes each
- * entry to the child that it belongs to. This file opens the children's directories. If there are
- * more children than the limit of open files allows, it makes several passes over the parent. */
+ * Partitions never split: each moves as a whole to one child, so events keep their versions and
+ * sequences. The new number of buckets must be a power of two, from the old number up to that of
+ * the partitions. */
 #include "supervisor/backup/divide.h"
 
 #include <inttypes.h>

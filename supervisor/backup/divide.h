@@ -1,5 +1,5 @@
 /* `restore --buckets`: checks the option, and prepares the directories in which
- * bucketd/core/division.h divides each bucket's log among several new buckets, its *children*. A
+ * bucketd/core/division.h divides each bucket's log among several new buckets, its children. A
  * function that returns false has printed a message to stderr. */
 #pragma once
 

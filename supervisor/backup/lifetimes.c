@@ -1,18 +1,8 @@
-/* Keeps `restore --until` from leaving a change of a consumer group in only some of its buckets.
- * The restore cuts all logs at one position, a place in the global order of events, but the entries
- * of groups have none. So those after a log's last restored transaction are *undated*, and would be
- * dropped. `XGROUP` changes a group on a key like `$all` in all buckets at once. This file finds
- * such changes, and matches them across logs:
- *
- * 1. Each log is read once. Every such change is an *edge*, and is numbered within its *series*:
- *    the edges of one kind for one group.
+/* Finds the edges of all logs, and matches them by the rules of lifetimes.h:
+ * 1. Each log is read once, and each edge is numbered within its series.
  * 2. A transaction at or below the cut *dates* the edges before it. The series remembers the
  *    highest number that any log has dated. Only the undated edges are kept in memory.
  * 3. Afterwards an undated edge is kept if another log has dated its number.
- *
- * A wrong match could keep an acknowledgement of work that isn't restored. So a series of settings
- * or of moves matches only if it is equally long in all logs. And a *weak* edge, one that a bucket
- * may have made without XGROUP, keeps no acknowledgement by itself.
  *
  * A log entry holds the changes of several requests without a separator, so two commands are known
  * only by their *shape*:

@@ -1,8 +1,6 @@
-/* Describes the history that a restore begins (proto/lineage.h), so that clients' checkpoints can
- * be judged afterwards. A checkpoint is a client's saved position in the global order, and the
- * lineage is the list of a store's histories, which its log records. A new history has the id of
- * the restore's generation, its new folder in the archive. restore.c calls the three functions in
- * turn: before the logs are cut, for each bucket, and at the end.
+/* Describes the history that a restore begins (proto/lineage.h), whose id is the restore's
+ * generation. restore.c calls the three functions in turn: before the logs are cut, for each
+ * bucket, and at the end.
  *
  * `shared` is the position up to which the restored store has every event of the lost one. It
  * begins as the limit of --until, and each bucket can only lower it: to its backup's cut, or to its

@@ -1,10 +1,9 @@
-/* Finds the events that a corrupt log lacks, and looks for them elsewhere, for `restore
- * --accept-loss`. It only reads the bucket's files. Sequences have no gaps, and each segment's
- * checkpoint has every partition's next one.
+/* Finds the lost events of a log, and only reads the bucket's files. Each segment's checkpoint has
+ * every partition's next sequence.
  *
  * 1. A walk over the intact entries and checkpoints follows each partition's sequences. Every
  *    sequence that is skipped is a lost event, whose position lies below the next known one.
- * 2. A *stray*, an intact record within a corrupt batch, recovers the event with its sequence.
+ * 2. A stray (remnants.h) recovers the event with its sequence.
  * 3. A copy in a sorted run does too, and replaces a stray, which may have been truncated.
  * 4. The segments' index files give the stream and version of the others. A found record that
  *    contradicts them was truncated from the log, and is forgotten.

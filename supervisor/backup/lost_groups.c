@@ -1,7 +1,5 @@
-/* Filters the changes of consumer groups for a log that `restore --accept-loss` rewrites around
- * lost entries. Such a gap may hide deliveries, and a group that went on after it would skip events
- * that nobody has acknowledged. The filter keeps the groups' state as the new log has it, and
- * passes on only what applies to that state.
+/* Keeps the groups' state as the new log has it, and passes on only the changes that apply to that
+ * state.
  *
  * 1. Before the first gap, every change passes.
  * 2. A gap *holds* all existing groups. Their deliveries and forward moves are dropped from then

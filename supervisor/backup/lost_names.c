@@ -1,12 +1,11 @@
-/* Gives a stream and a version to those lost events of a corrupt log of which only the sequence,
- * their number in the partition, is known. `restore --accept-loss` runs it after lost_events.c has
- * listed them. Versions have no gaps, so a stream that skips one has lost that event.
+/* Gives a stream and a version to those lost events of which only the sequence is known. Versions
+ * have no gaps, so a stream that skips one has lost that event.
  *
  * A walk over the log follows each stream's versions. A skipped version must lie at a missing
  * sequence between the stream's events before and after it, and takes the first such sequence that
  * is free. The skips come in the order of their upper bounds, so this greedy choice succeeds
- * whenever any assignment does. Deletions and sorted runs (copies of segments, by stream) also tell
- * a stream's next version, which reveals events that were lost at its end.
+ * whenever any assignment does. Deletions and sorted runs also tell a stream's next version, which
+ * reveals events that were lost at its end.
  *
  * The assignment is consistent, but need not be the original one. If none exists, the result is
  * ERR_INVALID. */

@@ -1,5 +1,5 @@
-/* Corrects the retention settings and schedules of a rescued log (lost_timers.h). It compares the
- * timers that the log yields with those that a snapshot tells (loss.h), and appends events.
+/* Compares the timers that the rescued log yields with those that a snapshot tells (loss.h), and
+ * appends events that correct them.
  *
  * A setting is *certain* if no lost event can have changed it, or if a snapshot follows the loss.
  * With ACKED it needs such a snapshot, because the group that holds its trims back may be lost.
@@ -14,7 +14,7 @@
  * - A waiting one that no snapshot vouches for stays, because the log has no event that it has
  *   fired. It is listed.
  *
- * The setting of an empty stream may be *evicted* from the table of timers into the log. So a
+ * The setting of an empty stream may be evicted from the table of timers into the log. So a
  * snapshot says nothing about such a stream, and this file keeps each stream's last setting
  * itself. */
 #include "supervisor/backup/lost_timers.h"

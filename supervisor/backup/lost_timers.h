@@ -1,7 +1,6 @@
-/* Makes the timers of a rescued log agree with what is known of the lost entries. A *timer* is a
- * stream's retention setting (XCFGSET), or its schedule: an event that fires at a time, unless
- * another event follows it first. A node derives both from the log, so a lost entry would bring a
- * setting or a schedule back that it had ended. */
+/* Makes the timers of a rescued log agree with what is known of the lost entries. A node derives
+ * them from the log, so a lost entry would bring back a retention setting or a schedule that it had
+ * ended. */
 #pragma once
 
 #include "bucketd/core/groups/file.h"

@@ -1,7 +1,6 @@
-/* Keeps `sierradb archive restore` from starting a second store beside one that still runs, and
- * decides which former members the restored node waits for. A *survey* asks archived for an
- * archive's list of members, and for a fingerprint of its objects. In a *roll call*, the node asks
- * who runs at each member's address.
+/* Looks for members of the store that still run, and decides which former members the restored node
+ * waits for. A *survey* asks archived for an archive's list of members, and for a fingerprint of
+ * its objects. The node's roll call asks who runs at each member's address.
  *
  * An empty node knows only network.peers, but its store may have had further members. Three sources
  * name them: the archive's list, the lists in backups, and the voters in the logs. The voters have
@@ -24,9 +23,8 @@
  * Any other restore makes a copy, such as a staging system, whose source may go on running.
  *
  * `node` is the running, empty node; it *waits* if its archive has kept it from beginning a store.
- * The nodes of network.peers have the indexes below its node_count. A *generation* is one store's
- * folder in the archive. A `hindrance` is the node's reason why it can't listen for other members.
- * The interval is archive.interval_ms. */
+ * The nodes of network.peers have the indexes below its node_count. A `hindrance` is the node's
+ * reason why it can't listen for other members. The interval is archive.interval_ms. */
 #include "supervisor/backup/members.h"
 
 #include <stdio.h>

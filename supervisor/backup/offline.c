@@ -1,5 +1,4 @@
-/* Describes a stopped node from its files, for `backup --offline`. The result is its settings, and
- * a *point* for each bucket, which says how much of its log the backup takes.
+/* Reads a stopped node's settings, and a point for each bucket, from its files:
  *
  * 1. A shared lock on the node's lock file proves that no node runs, and keeps one from starting.
  * 2. meta.json gives the settings. If it is missing or corrupt, or all intact segment headers

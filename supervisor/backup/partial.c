@@ -1,8 +1,5 @@
-/* Finds the transactions that a restore has left with only some of their events, and lists them in
- * a warning. That happens if a log has lost events, or the logs are of different times. A
- * transaction over several keys has a *part* for each key, and every event states how many events
- * all parts have together. One part is the commit record; the others are logged in a prepare first,
- * from which a node can complete them.
+/* Every event states how many events its transaction has over all keys. Two passes over the logs
+ * compare that number with what is there:
  *
  * 1. The first pass reads the ends of the logs. A transaction is a *suspect* if it has a part
  *    beyond the position that all logs share, or an abort there. So is one within a single key
@@ -11,9 +8,8 @@
  *    those that are only in an open prepare. A suspect with all its events stored is dropped.
  * 3. A suspect is reported if it has a stored event, and both counts together fall short.
  *
- * A position is a place in the global order of events, and all logs are complete up to `shared`. An
- * ENTRY_SETTLED ends a prepare, by commit or abort. Memory grows only with what the logs don't
- * share. The logs are only read. */
+ * All logs are complete up to `shared`. Memory grows only with what the logs don't share. The logs
+ * are only read. */
 #include "supervisor/backup/partial.h"
 
 #include <inttypes.h>

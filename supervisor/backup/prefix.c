@@ -1,8 +1,6 @@
-/* Writes the first entries of a segment as a sealed segment of their own. That is how a backup or a
- * restore ends a log at a given entry.
+/* A backup or a restore ends a log at a given entry by rewriting that entry's segment:
  *
- * 1. The new file begins with the same checkpoint (the log's state at the segment's start), in a
- *    temporary directory.
+ * 1. The new file begins with the same checkpoint, in a temporary directory.
  * 2. Each entry is read with its checksums, and added. Entries that Raft has truncated, and its
  *    votes, are left out.
  * 3. The hash chain after the last one must be the expected one, which proves that these are the

@@ -1,8 +1,6 @@
-/* Copies the intact entries of a corrupt log into a new one, and fills each gap with the events
- * that were lost in it, for `restore --accept-loss`. lost_events.c has listed those, and
- * refill_log.c writes the entries. A lost event is either *recovered*, with its record and its
- * position in the global order, or becomes a *placeholder*, which keeps its sequence and reads as
- * erased. If its stream is unknown, it goes to a new stream `$lost-XXXXXXXX`.
+/* Copies the intact entries of a corrupt log into a new one (refill_log.h), and fills each gap with
+ * the events that were lost in it. A lost event is either *recovered*, with its record and its
+ * position, or becomes a placeholder.
  *
  * The new log must be sorted by position, but a placeholder's position is unknown. It only has a
  * limit: the next known position in its partition. So at each gap:
@@ -13,12 +11,7 @@
  *
  * The lost events once had positions below their limits, so this order, earliest deadline first,
  * always finds positions for them. At the end, each partition must have all its sequences. NOOP
- * entries make up for lost ones, so that no entry gets a lower idx than it had, because receipts of
- * erasures name it.
- *
- * A sequence is an event's number in its partition, and a slot a partition's index in the bucket. A
- * lost event is KNOWN_RECORD if it was recovered, and KNOWN_NOTHING if not even its stream is
- * known. A trim raises a stream's first version, and is recorded in the stream `$deletions`. */
+ * entries make up for lost ones, so that no entry gets a lower idx than it had. */
 #include "supervisor/backup/refill.h"
 
 #include <inttypes.h>

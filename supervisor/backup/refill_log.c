@@ -1,6 +1,5 @@
-/* Writes the entries of a log that `restore --accept-loss` rebuilds around lost ones; refill.c
- * passes them in order. An entry may refer to earlier ones that are lost, so each is adapted to
- * what the new log has. The result keeps the rules that `sierradb verify` checks:
+/* An entry may refer to earlier ones that are lost, so each is adapted to what the new log has. The
+ * result keeps the rules that `sierradb verify` checks:
  *
  * 1. Each stream's versions have no gaps, and each event and deletion states where its stream began
  *    before it. A lost trim, which moves that beginning, takes effect at the next entry that knows
@@ -11,10 +10,9 @@
  * 4. Each settlement of a two-phase commit has its prepare (add_settled).
  * 5. Each change of a consumer group fits the groups' state (lost_groups.h).
  *
- * An entry that can't be made to fit gives ERR_INVALID. Events are encoded anew, but their
- * compressed content is copied as it is. A position is a place in the global order of events. An
- * event or prepare is *emptied* if compaction has removed its content; it then states the log's
- * hash chain after it, which can't be computed any more. A *short* entry is one without events. */
+ * Events are encoded anew, but their compressed content is copied as it is. An event or prepare
+ * that compaction has emptied states the log's hash chain after it, which can't be computed any
+ * more. A *short* entry is one without events. */
 #include "supervisor/backup/refill_log.h"
 
 #include <stdlib.h>
@@ -114,9 +112,8 @@ enum err refill_log_seal(struct refill_log *log, uint64_t begun_ms)
     return err;
 }
 
-/* A *stray* entry was found within a corrupt batch. It has no idx, and gets the log's last term, so
- * the kinds that belong to their own term are dropped. Whoever adds a kind of entry must say here
- * what becomes of it. */
+/* A stray entry has no idx, and gets the log's last term, so the kinds that belong to their own
+ * term are dropped. Whoever adds a kind of entry must say here what becomes of it. */
 enum err refill_log_add_entry(struct refill_log *log, const struct wal_entry *entry)
 {
     const struct entry_head *head = entry->head;

@@ -1,13 +1,9 @@
-/* Walks over all that is intact of a corrupt log, in its order, and passes it to a visitor, for
- * `restore --accept-loss`. A segment begins with a checkpoint, the log's state there, and its
- * entries are written in checksummed batches. For each segment:
- *
+/* Walks over a corrupt log in its order, and does this for each segment:
  * 1. A first pass, the same as in recovery, notes the *live* entries, which are intact and weren't
  *    truncated by Raft (on_cut), and the offsets of the corrupt places.
  * 2. The live entries are visited. An entry whose idx isn't the next one follows a gap.
  * 3. If there is a corrupt place between two of them, those bytes are searched at every offset for
- *    *strays*: single intact records within a corrupt batch. A segment whose checkpoint is lost is
- *    searched in this way as a whole.
+ *    strays. A segment whose checkpoint is lost is searched in this way as a whole.
  *
  * A record's checksum is salted with its cluster, bucket, segment and offset. So bytes within a
  * payload, or left by another file, aren't taken for a stray. */

@@ -1,4 +1,5 @@
-/* Reads all that is intact of a log whose segments may be corrupt or missing: its *remnants*. */
+/* Reads all that is intact of a log whose segments may be corrupt or missing: its *remnants*. These
+ * include each *stray*, a single intact record within a corrupt batch. */
 #pragma once
 
 #include "bucketd/core/log/event.h"

@@ -1,12 +1,9 @@
 /* The state and the steps of a restore, which restore.c runs in this order:
- * 1. If the source is an archive, it is downloaded into a backup (unpacking.c).
+ * 1. If the source is an archive, it is *unpacked*: downloaded into a backup (unpacking.c).
  * 2. Each bucket's log is chosen from one of the backups (choosing.c).
- * 3. The logs are copied into DIR/restoring, and *cut*: truncated where the restore is to end.
- * After a loss, their groups and timers are corrected (reconcile.c). With --buckets they are then
- *    *divided* into more buckets.
- * 4. The store gets a new *generation*, its folder in the archive, and a new *history* in its list
- *    of them, the *lineage*. A client's checkpoint names a history, so one that lies beyond the
- *    restored events is refused (lineage.c).
+ * 3. The logs are copied into DIR/restoring, and cut where the restore is to end. After a loss,
+ *    their groups and timers are corrected (reconcile.c). With --buckets they are then divided.
+ * 4. The store gets a new generation, and a new history in its lineage (lineage.c).
  * 5. The data moves into DIR, and meta.json last. No node starts on the data without that file, so
  *    an interrupted restore never serves a part of it.
  *

@@ -1,11 +1,6 @@
 /* Prints the result of a restore, as text or as JSON: what was restored, and what the operator must
  * know about checkpoints, schedules and retention. Warnings follow on stderr, so that they come
- * last.
- *
- * A *checkpoint* is a reader's position in the global order, and `history.shared` is the position
- * up to which those stay valid. *Aging* streams have a retention by age (MAXAGE). A source is
- * *unpacked* if it was downloaded from the archive, where the restored store begins a new folder,
- * its *generation*. */
+ * last. */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>

@@ -1,8 +1,6 @@
-/* Counts a restored log's timers, so that the restore can tell the operator which scheduled events
- * will fire, and which streams will be trimmed, after the start. It rebuilds the table of timers as
- * a start does: it loads the newest intact snapshot, and replays the segments after it. Then it
- * counts the waiting schedules, those that are due by this machine's clock, and the streams with
- * MAXAGE, of which it keeps the few with the shortest ages by insertion sort.
+/* Rebuilds the table of timers as a start does: it loads the newest intact snapshot, and replays
+ * the segments after it. Then it counts the waiting schedules, those that are due by this machine's
+ * clock, and the streams with MAXAGE, of which it keeps the few with the shortest ages.
  *
  * The log is only read, and the result is only printed. If the replay meets corruption, nothing is
  * counted. */

@@ -1,7 +1,6 @@
-/* Opens a backup for `sierradb restore`, and ranks the logs that several backups have of one
- * bucket. A `source` is a backup, and a `choice` its log of one bucket. Opening reads only
- * meta.json and backup.json, after verifying their checksums. A backup that was just unpacked from
- * an archive has no checksums. `facts` is the content of backup.json.
+/* Opens a backup, and ranks the logs that several backups have of one bucket. Opening reads only
+ * meta.json and backup.json (`facts`), after verifying their checksums. A backup that was just
+ * unpacked from an archive has no checksums.
  *
  * Of two logs, the better one is decided by the first of these that tells them apart:
  * 1. It has committed entries that the other lacks.

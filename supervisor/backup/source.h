@@ -1,5 +1,5 @@
-/* A backup as `sierradb restore` reads it, and what it has of each bucket. A check that returns
- * false has printed a message to stderr. */
+/* A *source* is a backup as `sierradb restore` reads it, and a *choice* is its log of one bucket. A
+ * check that returns false has printed a message to stderr. */
 #pragma once
 
 #include "bucketd/core/log/log.h"

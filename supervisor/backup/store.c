@@ -1,5 +1,4 @@
-/* Accesses the files of one backup by their relative names, for `backup` and `restore`. A backup is
- * a plain directory with the layout of a data directory, and a file SHA256SUMS.
+/* A backup is a plain directory with the layout of a data directory, and a file SHA256SUMS.
  *
  * Backups are incremental through hard links: a sealed segment that the previous backup has is
  * linked instead of copied, and keeps its line of SHA256SUMS. So each backup is complete by itself,

@@ -1,8 +1,6 @@
-/* Settles the prepares of two-phase commits that a restore's cut leaves open, but whose events
- * compaction has removed from them ("emptied"). The restored node couldn't commit those. Their
- * events still exist beyond the cut, as ordinary entries: the transaction's *parts*. `behind`
- * collects these entries. The commit record is the part with the event commit_event, whose id tells
- * its bucket.
+/* The events of an emptied prepare still exist beyond the cut, as ordinary entries: the
+ * transaction's parts, which `behind` collects. The commit record is the part with the event
+ * commit_event, whose id tells its bucket.
  *
  * 1. Each log is read before it is cut. An emptied prepare without a settlement up to the cut is
  *    noted, and so are its parts and its settlement beyond the cut.
@@ -12,11 +10,7 @@
  *    has its commit record or another part, its parts are appended first. Otherwise it is aborted.
  *
  * So such a transaction is restored as a whole, or not at all. The exception is a settlement that
- * the backup lacks: that prepare is aborted, and counted as lost.
- *
- * A *prepare* is a log entry with a bucket's share of the transaction, and its *settlement* a later
- * entry that commits or aborts it. The *cut* ends each log at one position in the global order of
- * events. The transaction is committed once its commit record is stored. */
+ * the backup lacks: that prepare is aborted, and counted as lost. */
 #include "supervisor/backup/unsettled.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* Handles *emptied* prepares that are open where a log is cut.
+/* Handles emptied prepares that are open where a log is cut.
  *
  * A restored node settles an open prepare by itself, but only from its content. Compaction removes
  * that once the prepare is settled, and a cut may lie between the two entries. `backup` then takes

@@ -1,8 +1,5 @@
-/* `restore --until`: cuts all logs at one position, so that the restored store is a prefix of the
- * global order. A position is about an event's nanoseconds since 1970. An archive is cut in the
- * same way, at its last consistent cut. A `source` is a backup, and a `choice` its log of one
- * bucket. restore.c calls until_add_log, until_cut, until_decide and until_settle in this order,
- * each for all logs.
+/* `restore --until` cuts all logs at one position, so that the restored store is a prefix of the
+ * global order. An archive is cut in the same way, at its last consistent cut.
  *
  * 1. Every backup that is used must reach the position. Otherwise nothing is restored.
  * 2. Each log ends with its last transaction or prepare that begins at or below the position.
@@ -16,8 +13,7 @@
  * The cut also undoes later erasures and changes of groups. Each of them is listed for the
  * operator, erasures with the command that repeats them.
  *
- * A source is *unpacked* if it comes from the archive, and a choice has `warnings` if its backup is
- * incomplete. Stored positions begin at POSITION_FLOOR. LOG_BEGUN_IDX is the last entry before
+ * A choice has `warnings` if its backup is incomplete. LOG_BEGUN_IDX is the last entry before
  * anything that clients do. */
 #include "supervisor/backup/until.h"
 

@@ -1,13 +1,6 @@
-/* Prints the changes of consumer groups as text, one on each line, for `sierradb dump`. They come
- * from a log entry, or from a segment's snapshot file `groups`. Groups and consumers appear by
- * their numbers, because the changes that name them may be in an earlier segment. A change that
- * can't be read ends the list with DAMAGED.
- *
- * The same lists carry a few records of the store that belong to no group: its *lineage* of
- * restores, the steps of splitting buckets, and the ages of events. A *holding* is the state of an
- * unacknowledged event: delivered to a consumer, waiting for delivery, or parked as a dead letter.
- * The snapshot also has the *timers*, which are scheduled events and streams' retention
- * settings. */
+/* Prints one change on each line, also those of the bucket's own records, and a snapshot's timers.
+ * Groups and consumers appear by their numbers, because the changes that name them may be in an
+ * earlier segment. A change that can't be read ends the list with DAMAGED. */
 #include "supervisor/files/dump_groups.h"
 
 #include <stdio.h>

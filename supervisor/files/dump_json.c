@@ -1,12 +1,9 @@
-/* The printer of `sierradb dump --json`, which writes one JSON object on each line, in ASCII.
+/* Prints the lines of dump_line.h as JSON, and describes changes of consumer groups and index files
+ * directly. A function that returns an int returns the exit status.
  *
  * Hashes and disk ids are strings of hexadecimal digits, and positions of decimal ones, because
  * many readers of JSON can't hold 64 bits. A user's bytes that aren't UTF-8 become
- * {"hex":"ff00"}.
- *
- * The code that reads the files calls `put` for each named value of a line and then `end`, whose
- * layout only the text printer uses. Changes of consumer groups and index files are described here
- * directly. A function that returns an int returns the exit status. */
+ * {"hex":"ff00"}. */
 #include "supervisor/files/dump_json.h"
 
 #include <jansson.h>
@@ -169,7 +166,7 @@ static int print_groups_file(struct span bytes)
     return print_changes(parts.changes) ? 0 : 1;
 }
 
-/* A pending event's *holder* is a consumer from HOLDER_FIRST on. Lower values mean that it is
+/* A pending event's holder is a consumer from HOLDER_FIRST on. Lower values mean that it is
  * parked as a dead letter, or waits for a delivery. */
 static const char *change_name(const struct change *change)
 {

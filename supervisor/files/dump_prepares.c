@@ -1,13 +1,5 @@
-/* Describes a log's events and two-phase commits for `sierradb dump`: transactions with their
- * events, prepares with the keys that they lock, their settlements, and a segment's file `holds`.
- *
- * Each function puts named values into a line, and ends it with a layout (dump_line.h). JSON shows
- * the values, and text fills them into the layout, where {key} is a value, [key:...] is left out if
- * that value is empty, and {*} stands for all others.
- *
- * A *prepare* is a bucket's part of a transaction over several partition keys, and *holds*, or
- * locks, its keys until it is *settled* by a commit or an abort. The file `holds` lists the open
- * prepares. An *emptied* prepare has lost its keys and acknowledgements. */
+/* Describes transactions with their events, prepares with the keys that they lock, their
+ * settlements, and a segment's file `holds`, as lines of dump_line.h. */
 #include "supervisor/files/dump_prepares.h"
 
 #include "proto/extensions.h"

@@ -1,6 +1,4 @@
-/* Prints a log's events and two-phase commits, for `sierradb dump`. A *prepare* is a bucket's share
- * of a transaction over several partition keys. It locks its keys until it is *settled* by a commit
- * or an abort. */
+/* Prints a log's events and two-phase commits, for `sierradb dump`. */
 #pragma once
 
 #include "bucketd/core/log/log.h"

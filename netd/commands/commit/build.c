@@ -5,15 +5,9 @@
  * the first event in the scope's partition key gets an id that follows from the command instead, so
  * that no other request can commit the same command.
  *
- * A commit that takes several steps waits for its connection's earlier writes, other than commits.
- * If it may take two phases, it enters its keys in the connection's `commit_keys`, and later
- * commits with one of those keys wait for it.
- *
- * An ECOMMIT is a transaction in one request, and runs on the machinery of MULTI and EXEC. A
- * *guard* is a check that a bucket makes before it stores the events, such as a stream's version. A
- * *condition* (UNLESS) demands that no event matches a query. A *label* is a guard's number from 1,
- * by which a bucket names the one that failed. Two phases are needed with several partition keys.
- * In this file, HANDLED_LATER means that a step has succeeded and the commit goes on. */
+ * If a commit may take two phases, it enters its keys in the connection's `commit_keys`, for which
+ * later commits wait. In this file, HANDLED_LATER means that a step has succeeded and the commit
+ * goes on. */
 #include <stdlib.h>
 #include <xxhash.h>
 

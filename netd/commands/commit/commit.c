@@ -9,10 +9,9 @@
  * found. From the first question to the reply the request is `writing`, so it outlives its
  * client.
  *
- * COMMAND is an application's id for what the commit does, and is committed at most once. A *guard*
- * is a condition of the commit, such as a stream's version. A *key* is a partition key. To check a
- * key, or to ask for the command, is to send its bucket's leader an append without events, whose
- * ERR_NOTFOUND counts as success. A failure's `label` is its guard's number from 1. */
+ * To check a partition key, or to ask for the command, is to send its bucket's leader an append
+ * without events, whose ERR_NOTFOUND counts as success. A failure's `label` is its guard's number
+ * from 1. */
 #include "netd/commands/commit/commit.h"
 
 #include <stdlib.h>
@@ -83,7 +82,7 @@ static void on_refused(struct exec *exec, const struct msg *reply)
     go_on((struct commit *)exec);
 }
 
-/* Takes the next step after a refused append or a finished round of questions. ERR_CLASS_NONE is
+/* Takes the next step after a refused append or the replies to all questions. ERR_CLASS_NONE is
  * success or a final refusal, as opposed to an error that asks for a retry or leaves the outcome
  * unknown. ERR_REPEAT says that another request has committed the COMMAND. */
 static void go_on(struct commit *commit)
@@ -188,7 +187,7 @@ static void on_answer(struct call *call, const struct msg *reply)
         go_on(commit);
 }
 
-/* An ACK names a *ticket*, one delivery of an event to a consumer group. It is `lost` if the event
+/* An ACK names a ticket, one delivery of an event to a consumer group. It is `lost` if the event
  * is pending by another delivery, and then counts as a failed guard (ERR_CHANGED). */
 static void on_acknowledged(struct commit *commit, const struct msg_group_reply *reply)
 {
