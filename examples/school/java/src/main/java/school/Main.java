@@ -8,6 +8,7 @@ import io.sierradb.Client;
 import io.sierradb.Group;
 import io.sierradb.jackson.JsonCodec;
 import io.sierradb.opentelemetry.TracingHooks;
+import java.util.Base64;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import org.springframework.beans.factory.annotation.Value;
@@ -16,11 +17,12 @@ import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
 
 /**
- * Starts the school example, a service with wallets and course enrolments on SierraDB. Its worker
- * frees a place when the fee is overdue, and a read model keeps a report in SQL.
+ * Starts the school example, a service with wallets and course enrolments on SierraDB. Its workers
+ * free a place when the fee is overdue, and forget a student on request. A read model keeps a
+ * report in SQL.
  *
- * <p>Without an argument, it runs the worker and the tutorial's tour. With "serve", it runs the
- * worker and the read model until SIGTERM. With "report", it only prints the read model.
+ * <p>Without an argument, it runs the workers and the tutorial's tour. With "serve", it runs the
+ * workers and the read model until SIGTERM. With "report", it only prints the read model.
  */
 @SpringBootApplication
 public class Main {
@@ -32,12 +34,14 @@ public class Main {
         System.out.println(report.text());
         return;
       }
-      // This consumer group gets the events of the type FeeOverdue, from all streams.
+      // Each consumer group gets the events of one type, from all streams.
       var places = new Group("$et-FeeOverdue", "places");
       var worker = db.worker(places, School::freePlace).concurrency(4).start();
+      var requests = new Group("$et-ForgetRequested", "privacy");
+      var privacy = db.worker(requests, School.forgetStudent(db)).start();
       if (List.of(args).contains("serve")) {
         System.out.println("serving");
-        CompletableFuture.anyOf(worker.ended(), report.ended()).join();
+        CompletableFuture.anyOf(worker.ended(), privacy.ended(), report.ended()).join();
       } else {
         Tour.run(db, report);
       }
@@ -52,6 +56,7 @@ public class Main {
   Client<SchoolEvent> db(@Value("${sierradb.url}") String urls, OpenTelemetrySdk tracing) {
     var db =
         Client.builder(urls)
+            .secrets(secret())
             .hooks(new TracingHooks(tracing))
             .build(JsonCodec.of(SchoolEvent.class));
     db.ping();
@@ -66,5 +71,16 @@ public class Main {
       spans.addSpanProcessor(BatchSpanProcessor.builder(exporter).build());
     }
     return OpenTelemetrySdk.builder().setTracerProvider(spans.build()).build();
+  }
+
+  private static byte[] secret() {
+    byte[] secret =
+        Base64.getMimeDecoder().decode(System.getenv().getOrDefault("SCHOOL_SECRET", ""));
+    if (secret.length != 32) {
+      throw new IllegalStateException(
+          "SCHOOL_SECRET must be 32 bytes in base64:"
+              + " export SCHOOL_SECRET=$(head -c 32 /dev/urandom | base64)");
+    }
+    return secret;
   }
 }

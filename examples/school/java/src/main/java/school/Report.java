@@ -16,7 +16,8 @@ import org.springframework.stereotype.Component;
 /**
  * The school example's read model: each student's email and balance, in the table {@code students}.
  * The library keeps it up to date in the background, until Spring closes this bean. An erasure says
- * that events have lost their content. One in a student's stream clears the email.
+ * that events have lost their content. One in a student's stream clears the email, and so does
+ * forgetting the student.
  */
 @Component
 final class Report implements AutoCloseable {
@@ -28,11 +29,12 @@ final class Report implements AutoCloseable {
     this.db = db;
     queries = new JdbcTemplate(pool);
     model =
-        db.readModel("report-1", pool::getConnection)
+        db.readModel("report-2", pool::getConnection)
             .match("student-*", "wallet-*")
             .setup(Report::setup)
             .apply(Report::apply)
             .erase(Report::erase)
+            .forget(Report::forget)
             .start();
   }
 
@@ -63,7 +65,8 @@ final class Report implements AutoCloseable {
     update(sql, "INSERT INTO students VALUES (?, NULL, 0) ON CONFLICT DO NOTHING", name);
     SchoolEvent data = event.data().orElse(null);
     if (data instanceof SchoolEvent.Registered registered) {
-      update(sql, "UPDATE students SET email = ? WHERE name = ?", registered.email(), name);
+      String email = registered.email().value(); // null if the student is forgotten
+      update(sql, "UPDATE students SET email = ? WHERE name = ?", email, name);
     } else if (data != null) {
       update(sql, "UPDATE students SET balance = balance + ? WHERE name = ?", data.change(), name);
     }
@@ -71,6 +74,10 @@ final class Report implements AutoCloseable {
 
   private static void erase(Connection sql, Batch.Erasure<SchoolEvent> erasure) {
     update(sql, "UPDATE students SET email = NULL WHERE 'student-' || name = ?", erasure.stream());
+  }
+
+  private static void forget(Connection sql, String student) {
+    update(sql, "UPDATE students SET email = NULL WHERE name = ?", student);
   }
 
   /** A handler must use the connection that it gets, which has the model's transaction. */

@@ -1,9 +1,11 @@
 package school;
 
+import io.sierradb.Client;
 import io.sierradb.Decider;
 import io.sierradb.Event;
 import io.sierradb.Filter;
 import io.sierradb.Fold;
+import io.sierradb.Handler;
 import io.sierradb.NewEvent;
 import io.sierradb.Query;
 import io.sierradb.View;
@@ -14,13 +16,16 @@ import school.SchoolEvent.Enrolled;
 import school.SchoolEvent.Expired;
 import school.SchoolEvent.FeeOverdue;
 import school.SchoolEvent.FeePaid;
+import school.SchoolEvent.ForgetRequested;
+import school.SchoolEvent.Forgotten;
 import school.SchoolEvent.Paid;
 import school.SchoolEvent.Received;
 
 /**
  * The school example's rules. A wallet can't be overdrawn, and a course has PLACES places. An
  * enrolment schedules FeeOverdue, at which the worker's handler {@code freePlace} frees the place,
- * unless the fee is paid first.
+ * unless the fee is paid first. A student's email is personal, so it is encrypted under a key of
+ * that student, which {@code forgetStudent} erases.
  *
  * <p>Each rule reads through a view and returns events, which the client stores only if what was
  * read hasn't changed. So a Fixture can test a rule without a server.
@@ -83,6 +88,14 @@ final class School {
     return event.data(FeeOverdue.class).stream()
         .map(fee -> placeEvent(fee.student(), fee.course(), Expired::new))
         .toList();
+  }
+
+  static Handler<SchoolEvent> forgetStudent(Client<SchoolEvent> db) {
+    return (view, event) -> {
+      String student = event.data(ForgetRequested.class).orElseThrow().student();
+      db.forget(student);
+      return List.of(NewEvent.of(event.stream(), new Forgotten(student)));
+    };
   }
 
   /**

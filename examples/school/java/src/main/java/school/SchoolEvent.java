@@ -1,8 +1,11 @@
 package school;
 
+import io.sierradb.Personal;
+
 /**
  * The school example's events: movements in a wallet, the life of a place in a course, and a
- * student's registration. Each record is stored as JSON, with its name as the event type.
+ * student's registration and request to be forgotten. Each record is stored as JSON, with its name
+ * as the event type.
  */
 sealed interface SchoolEvent {
   /** Returns what the event adds to a wallet. */
@@ -39,5 +42,9 @@ sealed interface SchoolEvent {
 
   record FeePaid() implements SchoolEvent {}
 
-  record Registered(String email) implements SchoolEvent {}
+  record Registered(Personal<String> email) implements SchoolEvent {}
+
+  record ForgetRequested(String student) implements SchoolEvent {}
+
+  record Forgotten(String student) implements SchoolEvent {}
 }

@@ -5,19 +5,20 @@ import io.sierradb.Client;
 import io.sierradb.CommandId;
 import io.sierradb.Decider;
 import io.sierradb.NewEvent;
+import io.sierradb.Personal;
 import java.time.Duration;
 import java.util.List;
 import school.School.Refused;
 
 /**
  * Runs the tutorial's steps against an empty store, and prints their results: a payment that is
- * submitted twice but made once, a transfer, enrolments, and an erasure. A course has two places,
- * so Eve is refused until Bob's expires: his fee is overdue after a second, and the caller's worker
- * then frees his place.
+ * submitted twice but made once, a transfer, enrolments, and a request to be forgotten. A course
+ * has two places, so Eve is refused until Bob's expires: his fee is overdue after a second, and the
+ * caller's worker then frees his place.
  *
  * <p>{@code decide} stores the events that a rule returns, and only once for a CommandId. Ann keeps
- * 90 after her coffee, and Bob can't pass on 31 of his 30. Erasing Bob's stream removes his email
- * from the report, and {@code waitUntilGone} waits until no disk has it.
+ * 90 after her coffee, and Bob can't pass on 31 of his 30. Forgetting Bob removes his email from
+ * the report, and leaves his balance. {@code waitUntilGone} waits until no disk has his key.
  */
 final class Tour {
   private Tour() {}
@@ -25,10 +26,7 @@ final class Tour {
   static void run(Client<SchoolEvent> db, Report report) throws Refused {
     payments(db);
     enrolments(db);
-    db.append(NewEvent.of("student-bob", new SchoolEvent.Registered("bob@example.org")));
-    System.out.println(report.text());
-    System.out.println(db.waitUntilGone(List.of(db.erase("student-bob")), Duration.ofHours(1)));
-    System.out.println(report.text());
+    forgetting(db, report);
   }
 
   private static void payments(Client<SchoolEvent> db) throws Refused {
@@ -55,6 +53,23 @@ final class Tour {
       }
     }
     submit(db, School.enrol("eve", "maths", Duration.ofDays(3)));
+  }
+
+  private static void forgetting(Client<SchoolEvent> db, Report report) {
+    // The subject "bob" stays visible, as the names of streams do. So a real school would use
+    // random ids for both.
+    var email = Personal.of("bob", "bob@example.org");
+    db.append(NewEvent.of("student-bob", new SchoolEvent.Registered(email)));
+    System.out.println(report.text());
+    db.append(NewEvent.of("student-bob", new SchoolEvent.ForgetRequested("bob")));
+    for (var event : db.follow("student-bob")) {
+      if (event.type().equals("Forgotten")) {
+        break;
+      }
+    }
+    var receipt = db.forget("bob"); // a repeat, which gets a receipt
+    System.out.println(db.waitUntilGone(List.of(receipt), Duration.ofHours(1)));
+    System.out.println(report.text());
   }
 
   private static void submit(Client<SchoolEvent> db, Decider<SchoolEvent, Refused> command) {
