@@ -6,6 +6,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.function.BooleanSupplier;
 import java.util.function.Function;
+import java.util.function.UnaryOperator;
 import java.util.stream.Stream;
 
 /**
@@ -60,9 +61,10 @@ record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
     for (String after = row.checkpoint(); ; ) {
       Request request = scan(after, "+", count, options).pooled(!blocks).unless(isStopped);
       Reply reply = request.by(blocks ? Time.NEVER : session.deadline()).send();
-      Page<E> page = pageOf(reply, row, after, Time.NEVER);
+      Page<E> page =
+          pageOf(reply, row, after, further -> further.by(session.deadline()).unless(isStopped));
       if (page.hasWork() || page.rows().isEmpty() || Time.now() >= until) {
-        Opener.prepare(session, page.items(), Time.NEVER);
+        Opener.prepare(session, page.items(), isStopped);
         return page;
       }
       after = page.checkpoint();
@@ -75,7 +77,11 @@ record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
     for (int count = 1; ; count = Math.min(2 * count, Cursor.PAGE_EVENTS)) {
       Request request = scan(after, "+", count, new Words());
       Page<E> page =
-          pageOf(request.by(Math.min(deadline, session.deadline())).send(), row, after, deadline);
+          pageOf(
+              request.by(Math.min(deadline, session.deadline())).send(),
+              row,
+              after,
+              further -> further.by(Math.min(deadline, session.deadline())));
       if (page.hasWork() || !page.hasMore()) {
         return page.first();
       }
@@ -90,7 +96,12 @@ record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
     }
     for (String after = row.checkpoint(); ; ) {
       Request request = scan(after, "+", 1, new Words("WHOLE"));
-      Page<E> page = pageOf(request.by(session.deadline()).send(), row, after, Time.NEVER);
+      Page<E> page =
+          pageOf(
+              request.by(session.deadline()).send(),
+              row,
+              after,
+              further -> further.by(session.deadline()));
       if (page.hasWork() || !page.hasMore()) {
         return page.suspects();
       }
@@ -112,7 +123,8 @@ record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
     return session.request(range, "DELETIONS", options, selection.words(), Event.ALL_FIELDS);
   }
 
-  private Page<E> pageOf(Reply reply, ModelRow row, String after, long deadline) {
+  /** The function sets the limits of the further requests that the forgettings may need. */
+  private Page<E> pageOf(Reply reply, ModelRow row, String after, UnaryOperator<Request> limit) {
     List<Event<E>> rows =
         reply.get("events").list(one -> new Event<>(one, selection.key(), codec, 0));
     Set<Long> skipped = Set.copyOf(row.skippedPositions());
@@ -122,8 +134,7 @@ record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
             item instanceof Event<E> event
                 && (event.isErased() || skipped.contains(event.position())));
     String reached = reply.get("checkpoint").text();
-    Function<Words, Reply> ask =
-        scan -> session.request(scan).by(Math.min(deadline, session.deadline())).send();
+    Function<Words, Reply> ask = scan -> limit.apply(session.request(scan)).send();
     List<Batch.Erasure<E>> forgettings =
         row.forgets() ? Forgettings.between(selection.key(), rows, after, reached, ask) : List.of();
     return new Page<>(rows, items, forgettings, reached, reply.get("has_more").number() != 0);

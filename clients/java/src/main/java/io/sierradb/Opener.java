@@ -6,6 +6,7 @@ import io.sierradb.internal.Refusal;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 
 /**
@@ -28,25 +29,36 @@ final class Opener {
     this.warn = warn;
   }
 
-  /** Fetches the keys that a page's events need, if any, and gives the events their opener. */
   static <T extends Batch.Item<?>> List<T> prepare(Session session, List<T> page, long deadline) {
+    prepare(new SubjectKeys(session), page, deadline);
+    return page;
+  }
+
+  /** Prepares the page of a loop, whose stop ends the retries. */
+  static void prepare(
+      Session session, List<? extends Batch.Item<?>> page, BooleanSupplier isStopped) {
+    prepare(new SubjectKeys(session, isStopped), page, Time.NEVER);
+  }
+
+  /** Fetches the keys that a page's events need, if any, and gives the events their opener. */
+  private static void prepare(
+      SubjectKeys store, List<? extends Batch.Item<?>> page, long deadline) {
+    Session session = store.session();
     var subjects = new LinkedHashSet<String>();
     if (session.hasSecret()) {
-      for (T item : page) {
+      for (var item : page) {
         if (item instanceof Event<?> event && event.isSealed()) {
           boxesIn(Forms.in(event.storedBytes())).forEach(form -> subjects.add(form.subject()));
         }
       }
     }
-    Map<String, SubjectKey> keys =
-        subjects.isEmpty() ? Map.of() : new SubjectKeys(session).fetch(subjects, deadline);
+    Map<String, SubjectKey> keys = subjects.isEmpty() ? Map.of() : store.fetch(subjects, deadline);
     var opener = new Opener(session.secrets, keys, session::warnOnce);
-    for (T item : page) {
+    for (var item : page) {
       if (item instanceof Event<?> event) {
         event.opener = opener;
       }
     }
-    return page;
   }
 
   /** Returns the payload of an event that has {@code sealed_version}, as its codec gets it. */

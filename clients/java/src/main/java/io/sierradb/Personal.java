@@ -60,8 +60,8 @@ public final class Personal<T> {
    * sealed.
    */
   public T value() {
-    Readings.note($personal, !isForgotten());
-    return closure.get();
+    Readings.note($personal, isSealed() || closure.get() != null);
+    return isForgotten() ? null : closure.get();
   }
 
   /** Throws a {@link DecodingException} if the field is sealed. */
@@ -93,7 +93,9 @@ public final class Personal<T> {
 
   @Override
   public String toString() {
-    return "Personal[" + $personal + "]";
+    String text = "Personal[" + $personal + "]";
+    Readings.notePrinted(text);
+    return text;
   }
 
   /**

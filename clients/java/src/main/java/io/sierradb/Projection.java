@@ -219,7 +219,7 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
       }
       String reached = page.get("checkpoint").text();
       List<String> forgotten = session.secrets == null ? List.of() : forgottenIn(rows, reached);
-      Opener.prepare(session, items, Time.NEVER);
+      Opener.prepare(session, items, this::isStopped);
       checkpoint = reached;
       var batch =
           new Batch<>(items, last.checkpoint(), checkpoint, page.get("has_more").number() == 0);

@@ -9,6 +9,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.function.BooleanSupplier;
 import java.util.function.Function;
 
 /**
@@ -18,12 +19,18 @@ import java.util.function.Function;
  *
  * <p>Only version 0 of a key's stream counts, and XADD with the id 0-1 can write nothing else. So
  * of all who create a key or forget its subject at once, one wins, and a late copy changes nothing.
+ *
+ * @param isStopped ends the retries of a loop's requests
  */
-record SubjectKeys(Session session) {
+record SubjectKeys(Session session, BooleanSupplier isStopped) {
   private static final SecureRandom RANDOM = new SecureRandom();
   private static final Words VERSION_0 =
       new Words(0, 0, "STATE", "FIELDS", 2, "event_name", "payload");
   private static final String NO_KEY = "{}";
+
+  SubjectKeys(Session session) {
+    this(session, () -> false);
+  }
 
   Map<String, SubjectKey> fetch(Collection<String> subjects, long deadline) {
     List<String> asked = List.copyOf(subjects);
@@ -91,6 +98,7 @@ record SubjectKeys(Session session) {
               .about(SubjectKey.PREFIX + part.get(0))
               .involves(() -> part.stream().map(SubjectKey.PREFIX::concat).toList())
               .by(Math.min(deadline, session.deadline()))
+              .unless(isStopped)
               .sendAll());
     }
     return replies;

@@ -53,7 +53,7 @@ public final class Subscription<E> implements Iterable<Event<E>>, AutoCloseable 
       try {
         Reply page = request.about(stream).pooled(false).unless(this::isStopped).send();
         List<Event<E>> events = page.get("events").list(row -> new Event<>(row, stream, codec, 0));
-        Opener.prepare(session, events, Time.NEVER);
+        Opener.prepare(session, events, this::isStopped);
         events.forEach(event -> next = event.version() + 1);
         return Optional.of(events);
       } catch (UnavailableException e) {

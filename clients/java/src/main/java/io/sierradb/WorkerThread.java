@@ -118,7 +118,7 @@ final class WorkerThread<E> extends Thread {
   /** Precedes each call of the handler. An outage here doesn't count as a failed delivery. */
   private void fetchKeys(Held held, Event<E> event) {
     try {
-      Opener.prepare(session, List.of(event), Time.NEVER);
+      Opener.prepare(session, List.of(event), worker.loop::isStopped);
     } catch (UnavailableException e) {
       worker.release(held, false, new RetryLaterException(Duration.ZERO));
       throw e;

@@ -1,5 +1,7 @@
 package io.sierradb.internal;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.List;
@@ -18,6 +20,7 @@ public final class Readings {
   private static final Scoped<Readings> CURRENT = new Scoped<>();
 
   private final List<Reading> noted = new ArrayList<>();
+  private final List<String> printed = new ArrayList<>();
 
   public static boolean isCounting() {
     return CURRENT.get() != null;
@@ -27,6 +30,14 @@ public final class Readings {
     Readings current = CURRENT.get();
     if (current != null) {
       current.noted.add(new Reading(subject, hasValue));
+    }
+  }
+
+  /** Notes the text of a Personal, which a codec may log, but must not store for the value. */
+  public static void notePrinted(String text) {
+    Readings current = CURRENT.get();
+    if (current != null) {
+      current.printed.add(text);
     }
   }
 
@@ -48,6 +59,7 @@ public final class Readings {
   /** Adds these readings to the enclosing count. */
   public void passOn() {
     noted.forEach(reading -> note(reading.subject, reading.hasValue));
+    printed.forEach(Readings::notePrinted);
   }
 
   public boolean isEmpty() {
@@ -56,6 +68,10 @@ public final class Readings {
 
   /** Returns the payload's open forms, or refuses it unless they are exactly those read. */
   public List<Forms.Form> match(String type, byte[] payload) {
+    if (!printed.isEmpty() && printed.stream().anyMatch(new String(payload, UTF_8)::contains)) {
+      throw new Refusal(
+          type + " has the text of a Personal, which lacks the value: write its form");
+    }
     if (noted.isEmpty() && !Forms.mayBeIn(payload)) {
       return List.of();
     }

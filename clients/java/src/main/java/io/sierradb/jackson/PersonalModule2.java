@@ -17,14 +17,16 @@ import com.fasterxml.jackson.databind.deser.std.StdScalarDeserializer;
 import com.fasterxml.jackson.databind.module.SimpleModule;
 import com.fasterxml.jackson.databind.ser.Serializers;
 import com.fasterxml.jackson.databind.ser.std.StdScalarSerializer;
+import com.fasterxml.jackson.databind.util.NameTransformer;
 import io.sierradb.Personal;
 import io.sierradb.internal.Forms;
+import io.sierradb.internal.Refusal;
 import java.io.IOException;
 
 /**
  * Makes Jackson 2 write and read a Personal as its open form. To Jackson it is a scalar, so a type
- * id goes around the form, and nothing unwraps it. The path of an error within a value has the name
- * {@code $personal} before that part.
+ * id goes around the form. The path of an error within a value has the name {@code $personal}
+ * before that part.
  */
 final class PersonalModule2 extends SimpleModule {
   private static final long serialVersionUID = 1;
@@ -78,6 +80,11 @@ final class PersonalModule2 extends SimpleModule {
         throw e;
       }
       out.writeEndObject();
+    }
+
+    @Override
+    public JsonSerializer<Personal<?>> unwrappingSerializer(NameTransformer names) {
+      throw new Refusal("a Personal can't be unwrapped: remove its @JsonUnwrapped");
     }
 
     private void write(Object value, JsonGenerator out, SerializerProvider context)

@@ -3,6 +3,7 @@ package io.sierradb.jackson;
 import com.fasterxml.jackson.annotation.JsonFormat;
 import io.sierradb.Personal;
 import io.sierradb.internal.Forms;
+import io.sierradb.internal.Refusal;
 import tools.jackson.core.JacksonException;
 import tools.jackson.core.JsonGenerator;
 import tools.jackson.core.JsonParser;
@@ -20,6 +21,7 @@ import tools.jackson.databind.deser.std.StdScalarDeserializer;
 import tools.jackson.databind.module.SimpleModule;
 import tools.jackson.databind.ser.Serializers;
 import tools.jackson.databind.ser.std.StdScalarSerializer;
+import tools.jackson.databind.util.NameTransformer;
 
 /** Does for Jackson 3 what {@link PersonalModule2} does for Jackson 2. */
 final class PersonalModule3 extends SimpleModule {
@@ -79,6 +81,11 @@ final class PersonalModule3 extends SimpleModule {
         throw e;
       }
       out.writeEndObject();
+    }
+
+    @Override
+    public ValueSerializer<Personal<?>> unwrappingSerializer(NameTransformer names) {
+      throw new Refusal("a Personal can't be unwrapped: remove its @JsonUnwrapped");
     }
 
     private void write(Object value, JsonGenerator out, SerializationContext context) {

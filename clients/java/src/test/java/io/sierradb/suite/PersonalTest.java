@@ -1,0 +1,303 @@
+package io.sierradb.suite;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.fasterxml.jackson.annotation.JsonTypeName;
+import com.fasterxml.jackson.databind.DeserializationFeature;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.PropertyNamingStrategies;
+import io.sierradb.Client;
+import io.sierradb.Codec;
+import io.sierradb.DecodingException;
+import io.sierradb.Event;
+import io.sierradb.Fixture;
+import io.sierradb.Fold;
+import io.sierradb.Metadata;
+import io.sierradb.NewEvent;
+import io.sierradb.Personal;
+import io.sierradb.jackson.JacksonCodec;
+import io.sierradb.jackson.JsonCodec;
+import io.sierradb.testing.SierraExtension;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.UUID;
+import java.util.function.UnaryOperator;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.condition.EnabledIfSystemProperty;
+import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.api.function.Executable;
+import tools.jackson.databind.json.JsonMapper;
+import tools.jackson.databind.node.ObjectNode;
+
+/**
+ * Tests personal fields with Java's types and codecs, on Jackson 2 and 3. The conformance suite
+ * covers what all libraries share. Most records here are other releases' views of the type Placed.
+ */
+@Timeout(120)
+@EnabledIfSystemProperty(named = "sierradb.program", matches = ".+")
+final class PersonalTest {
+  record Address(String street) {}
+
+  record Placed(int cents, Personal<Address> to) {}
+
+  @JsonTypeName("Placed")
+  record AsAddress(int cents, Address to) {}
+
+  @JsonTypeName("Placed")
+  record AsObject(int cents, Object to) {}
+
+  @JsonTypeName("Placed")
+  record AsText(int cents, String to) {}
+
+  record Wrapper(Address value) {}
+
+  @JsonTypeName("Placed")
+  record AsWrapper(int cents, Wrapper to) {}
+
+  @JsonTypeName("Placed")
+  record AsNumbers(int cents, Personal<Map<String, Integer>> to) {}
+
+  @JsonTypeName("Placed")
+  record AsTexts(int cents, Personal<Map<String, String>> to) {}
+
+  record Road(String road) {}
+
+  @JsonTypeName("Placed")
+  record Renamed(int cents, Personal<Road> to) {}
+
+  @JsonTypeName("Placed")
+  record Dropped(int cents) {}
+
+  record Priced(Personal<Address> to) {}
+
+  @RegisterExtension
+  static final SierraExtension NODE = new SierraExtension(Map.of("deletion.streams", "sealkey-*"));
+
+  private static final String VALUE = "7 Quince Yard";
+  private static final Address ADDRESS = new Address(VALUE);
+  private static final Duration LONG = Duration.ofHours(1);
+  private static final List<Object> MAPPERS =
+      List.of(
+          new ObjectMapper().disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES),
+          new JsonMapper());
+
+  private final String subject = UUID.randomUUID().toString();
+  private final String stream = "order-" + subject;
+  private final Placed placed = new Placed(1250, Personal.of(subject, ADDRESS));
+  private final Client<Placed> db = connect(new byte[32]);
+
+  private static Client<Placed> connect(byte[]... secrets) {
+    var builder = Client.builder(NODE.url()).timeout(LONG).socketTimeout(LONG);
+    return builder.secrets(secrets).build(JsonCodec.of(Placed.class));
+  }
+
+  @AfterEach
+  void close() {
+    db.close();
+  }
+
+  @Test
+  void aForgottenValueIsNullAndTheRestStays() {
+    db.append(NewEvent.of(stream, placed));
+    Event<Placed> before = db.read(stream).toList().get(0);
+    assertFalse(before.payload().text().contains(VALUE));
+    db.forget(subject);
+    assertEquals(placed, before.data().orElseThrow());
+    for (Object mapper : MAPPERS) {
+      Placed after = last(JsonCodec.of(Placed.class, mapper));
+      assertEquals(new Placed(1250, Personal.of(subject, null)), after);
+      assertTrue(after.to.isForgotten());
+    }
+  }
+
+  @Test
+  void aSealedFieldHasOnlyItsSubject() {
+    db.append(NewEvent.of(stream, placed));
+    try (var blind = connect()) {
+      for (Object mapper : MAPPERS) {
+        var reader = blind.withCodec(JsonCodec.of(Placed.class, mapper));
+        Placed read = reader.read(stream).toList().get(0).data().orElseThrow();
+        assertEquals(
+            List.of(1250, subject, true),
+            List.of(read.cents, read.to.subject(), read.to.isSealed()));
+        assertThrows(DecodingException.class, read.to::value);
+        assertThrows(DecodingException.class, read.to::isForgotten);
+        assertQuiet(IllegalArgumentException.class, () -> db.append(NewEvent.of(stream, read)));
+        var fewer =
+            blind.withCodec(JsonCodec.of(Priced.class, mapper).withAlias(Priced.class, "Placed"));
+        assertTrue(fewer.read(stream).toList().get(0).data().orElseThrow().to.isSealed());
+        var untyped = blind.withCodec(JsonCodec.of(AsObject.class, mapper));
+        assertThrows(DecodingException.class, untyped.read(stream).toList().get(0)::data);
+      }
+    }
+  }
+
+  @Test
+  void onlyAPersonalTakesAForm() {
+    db.append(NewEvent.of(stream, placed));
+    for (Class<?> kind :
+        List.of(AsAddress.class, AsObject.class, AsText.class, AsWrapper.class, Renamed.class)) {
+      for (Object mapper : MAPPERS) {
+        String text = assertQuiet(DecodingException.class, () -> last(JsonCodec.of(kind, mapper)));
+        assertTrue(text.contains("Placed.to"), text);
+      }
+    }
+    assertQuiet(DecodingException.class, () -> last(JacksonCodec.of(AsWrapper.class)));
+    for (Object mapper : MAPPERS) {
+      assertEquals(new Dropped(1250), last(JsonCodec.of(Dropped.class, mapper)));
+      var untyped = db.withCodec(JsonCodec.of(AsObject.class, mapper));
+      assertQuiet(
+          IllegalArgumentException.class,
+          () -> untyped.append(NewEvent.of(stream, new AsObject(1, placed.to))));
+    }
+  }
+
+  @Test
+  void aPersonalTakesNoPlainValueAndNoStoredBox() {
+    db.append(NewEvent.of(stream, placed));
+    var stored = db.read(stream).toList().get(0).payload();
+    db.withCodec(JsonCodec.of(AsAddress.class))
+        .append(NewEvent.of(stream, new AsAddress(1, ADDRESS)));
+    for (Object mapper : MAPPERS) {
+      var codec = JsonCodec.of(Placed.class, mapper);
+      assertThrows(DecodingException.class, () -> last(codec));
+      assertThrows(IllegalArgumentException.class, () -> codec.decode(stored));
+    }
+  }
+
+  @Test
+  void anErrorHasThePathButNothingFromWithinAValue() {
+    var texts = new AsTexts(1, Personal.of(subject, Map.of(VALUE, VALUE)));
+    db.withCodec(JsonCodec.of(AsTexts.class)).append(NewEvent.of(stream, texts));
+    for (Object mapper : MAPPERS) {
+      String text =
+          assertQuiet(DecodingException.class, () -> last(JsonCodec.of(AsNumbers.class, mapper)));
+      assertTrue(text.matches(".*Placed\\.to can't be read \\(.*Exception\\)"), text);
+    }
+    UnaryOperator<Map<String, Object>> failing =
+        fields -> {
+          throw new IllegalStateException(fields.toString());
+        };
+    var upcasting = JsonCodec.of(AsTexts.class).withUpcaster(AsTexts.class, 1, failing);
+    assertQuiet(DecodingException.class, () -> last(upcasting));
+  }
+
+  @Test
+  void aFieldBecomesPersonalInTwoReleases() {
+    for (Object mapper : MAPPERS) {
+      var codec =
+          JsonCodec.of(Placed.class, mapper)
+              .withUpcaster(
+                  Placed.class, 1, old -> with(old, "to", Personal.of(subject, old.get("to"))));
+      UnaryOperator<Map<String, Object>> unwrap = fields -> with(fields, "to", valueIn(fields));
+      var undeclared = db.withCodec(codec.writing(Placed.class, 1, unwrap));
+      assertQuiet(
+          IllegalArgumentException.class, () -> undeclared.append(NewEvent.of(stream, placed)));
+      db.withCodec(codec.writingPlain(Placed.class, 1, unwrap)).append(NewEvent.of(stream, placed));
+      assertEquals(new AsAddress(1250, ADDRESS), last(JsonCodec.of(AsAddress.class, mapper)));
+      assertEquals(placed, last(codec));
+    }
+    var older =
+        JacksonCodec.of(Placed.class)
+            .withUpcaster(
+                Placed.class,
+                1,
+                old -> ((ObjectNode) old).putPOJO("to", Personal.of(subject, old.get("to"))));
+    assertEquals(placed, last(older));
+  }
+
+  @Test
+  void aDowncasterMayMoveAFieldButNotCopyItsValue() {
+    var codec =
+        JsonCodec.of(Placed.class)
+            .withUpcaster(Placed.class, 1, old -> with(old, "to", old.remove("from")));
+    db.withCodec(
+            codec.writing(Placed.class, 1, fields -> with(fields, "from", fields.remove("to"))))
+        .append(NewEvent.of(stream, placed));
+    assertTrue(db.read(stream).toList().get(0).payload().text().contains("\"from\":{\"$sealed\""));
+    assertEquals(placed, last(codec));
+    UnaryOperator<Map<String, Object>> forging =
+        fields -> {
+          Object value = valueIn(fields); // one reading, for the one form
+          return Map.of("from", Map.of("$personal", subject, "value", value), "copy", value);
+        };
+    var forger = db.withCodec(codec.unchecked().writing(Placed.class, 1, forging));
+    assertQuiet(IllegalArgumentException.class, () -> forger.append(NewEvent.of(stream, placed)));
+  }
+
+  @Test
+  void metadataTakesNoPersonal() {
+    for (Object value : List.of(placed.to, placed, List.of(placed.to), Map.of(placed.to, 1))) {
+      assertQuiet(IllegalArgumentException.class, () -> Metadata.of(Map.of("by", value)));
+    }
+  }
+
+  @Test
+  void aStateWithAPersonalGetsNoSnapshot() {
+    var codec = JsonCodec.of(Dropped.class);
+    var plain = db.withCodec(codec);
+    plain.append(NewEvent.of(stream, new Dropped(1)));
+    Fold<Placed, Dropped> fold = Fold.of(() -> null, (state, event) -> placed);
+    plain.decide(
+        view -> {
+          assertEquals(
+              placed, view.fold(stream, fold, codec.snapshots(Placed.class, "last 1").every(1)));
+          return List.of();
+        });
+    assertEquals(List.of(), db.read("$et-Snapshot").toList());
+  }
+
+  @Test
+  void aFixtureNeedsNoSecretAndRefusesAsAnAppendDoes() {
+    var fixture = new Fixture<>(JsonCodec.of(Placed.class)).given(NewEvent.of(stream, placed));
+    var copied =
+        fixture.when(
+            view -> List.of(NewEvent.of(stream, view.read(stream).get(0).data().orElseThrow())));
+    assertEquals(placed, copied.get(0).data());
+    var injected = NewEvent.of(stream, new AsObject(1, Map.of("$sealed", "x")));
+    var untyped = new Fixture<>(JsonCodec.of(AsObject.class));
+    assertThrows(IllegalArgumentException.class, () -> untyped.when(view -> List.of(injected)));
+  }
+
+  @Test
+  void aMapperMayBeConfiguredUntilItsFirstUse() {
+    var mapper = new ObjectMapper();
+    var codec = JsonCodec.of(Dropped.class, mapper);
+    mapper.setPropertyNamingStrategy(PropertyNamingStrategies.UPPER_CAMEL_CASE);
+    assertEquals("{\"Cents\":1}", codec.encode(new Dropped(1)).text());
+    var subclass = JsonCodec.of(Dropped.class, new OwnMapper());
+    assertEquals("{\"cents\":1}", subclass.encode(new Dropped(1)).text());
+  }
+
+  private static final class OwnMapper extends ObjectMapper {
+    private static final long serialVersionUID = 1;
+  }
+
+  private <E> E last(Codec<E> codec) {
+    return db.withCodec(codec).read(stream).backwards().toList().get(0).data().orElseThrow();
+  }
+
+  /** Returns the message of an exception that quotes no value, and has no cause. */
+  private static String assertQuiet(Class<? extends Exception> kind, Executable call) {
+    Exception thrown = assertThrows(kind, call);
+    assertFalse(thrown.getMessage().contains(VALUE), thrown::getMessage);
+    assertNull(thrown.getCause());
+    return thrown.getMessage();
+  }
+
+  private static Object valueIn(Map<String, Object> fields) {
+    return ((Personal<?>) fields.get("to")).value();
+  }
+
+  private static Map<String, Object> with(Map<String, Object> fields, String name, Object value) {
+    fields.put(name, value);
+    return fields;
+  }
+}
