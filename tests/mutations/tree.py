@@ -8,7 +8,6 @@ import json
 import os
 import re
 import shlex
-import shutil
 import subprocess
 import tempfile
 from pathlib import Path
@@ -16,19 +15,20 @@ from typing import NamedTuple
 
 from runner import results, steps
 from runner.step import ROOT, Kind
+from support.source_copy import SourceCopy
 from support.timing import RUN_DEADLINE_S
 
 from .source import Mutation
 
-COPY = Path(ROOT, "build", "mutations")
-BUILD = COPY / "build"
+COPY = SourceCopy("mutations", "tests/mutations/switch.h", optimization="g")
+BUILD = COPY.build
 # A mutation may loop or allocate without end. Unlike a deadline, these limits don't depend on the machine's load.
 LIMITS = "ulimit -t 30 -c 0 -d 6000000"
 UNIT_LIMITS = "ulimit -t 5"
 # From this address, tests play a client on another machine.
 NETWORK = "ip address add 192.0.2.1/32 dev lo; ip route add default dev lo src 192.0.2.1"
 # A mutation may also hang a test, once for each step of the search for it.
-SHORTER_DEADLINE = b"DEADLINE_S = 120.0", b"DEADLINE_S = 25.0"
+SHORTER_DEADLINE = "DEADLINE_S = 120.0", "DEADLINE_S = 25.0"
 # These steps download or build something, or replay inputs for the sanitizers.
 LEFT_OUT = "platforms-install", "redis-suite", "clients", "fuzz-replay"
 
@@ -48,36 +48,16 @@ class Tree:
         self.mutations = mutations
 
     def copy(self) -> None:
-        """Updates the copy. Files that are the same keep their time, so that little is compiled again."""
-        listing = ["git", "ls-files", "--cached", "--others", "--exclude-standard"]
-        for name in {*subprocess.check_output(listing, cwd=ROOT, text=True).splitlines(), ".venv", ".git"}:
-            source, target = Path(ROOT, name), COPY / name
-            target.parent.mkdir(parents=True, exist_ok=True)
-            if source.is_dir() and not target.exists():
-                target.symlink_to(source)
-            elif source.is_file():
-                content = self.mutated(name, source.read_bytes())
-                if not target.exists() or target.read_bytes() != content:
-                    target.write_bytes(content)
-                shutil.copymode(source, target)
-        if not (BUILD / "build.ninja").exists():
-            subprocess.run(["meson", "setup", BUILD, COPY, "-Doptimization=g", "-Ddebug=false", "-Dtests=enabled",
-                            "-Dc_args=-w -pipe"], stdout=subprocess.DEVNULL, check=True)
-        ninja("build.ninja")
-
-    def mutated(self, name: str, content: bytes) -> bytes:
-        """Returns the file's content for the copy. `switched` is C that behaves as the mutation if its switch is on."""
-        if name == "tests/support/timing.py":
-            return content.replace(*SHORTER_DEADLINE)
-        if not name.endswith(".c"):
-            return content
-        here = [(each.start, number, each) for number, each in enumerate(self.mutations) if each.path == name]
-        if not here:
-            return content
-        text = content.decode()
-        for start, number, each in sorted(here, reverse=True):
-            text = text[:start] + each.switched(number) + text[start + len(each.old):]
-        return f'#include "tests/mutations/switch.h"\n#line 1\n{text}'.encode()
+        """Updates the copy. `switched` is C that behaves as the mutation if its switch is on."""
+        timing = "tests/support/timing.py"
+        texts = {path: Path(ROOT, path).read_text(encoding="utf-8")
+                 for path in {timing, *(each.path for each in self.mutations)}}
+        texts[timing] = texts[timing].replace(*SHORTER_DEADLINE)
+        for start, number in sorted(((each.start, number) for number, each in enumerate(self.mutations)), reverse=True):
+            each = self.mutations[number]
+            text = texts[each.path]
+            texts[each.path] = text[:start] + each.switched(number) + text[start + len(each.old):]
+        COPY.update(texts)
 
     def run(self, test: Test, on: set[Mutation]) -> Result:
         """Runs a test up to its first failure. It has its own network, processes and /tmp, and can write nowhere
@@ -91,7 +71,7 @@ class Tree:
                      "--perms", "1777", "--tmpfs", "/tmp", "--tmpfs", "/run", "--ro-bind", ROOT, ROOT,
                      "--bind", switches.name, "/run/mutations", "--unshare-net", "--unshare-pid", "--die-with-parent",
                      "bash", "-c", f"{NETWORK}; {LIMITS}; {test.command}"]
-            with subprocess.Popen(words, cwd=COPY, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+            with subprocess.Popen(words, cwd=COPY.folder, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                   stderr=subprocess.STDOUT, text=True, errors="replace") as process:
                 failure = first_failure(process)
             reached = Path(switches.name).read_bytes()[1::2]
@@ -108,13 +88,6 @@ def first_failure(process: subprocess.Popen) -> str:
     return f"exit code {process.returncode}: {line.strip()}" if process.wait() != 0 else ""
 
 
-def ninja(*targets: str) -> None:
-    done = subprocess.run(["ninja", "--quiet", "-k0", *targets], cwd=BUILD, stdout=subprocess.PIPE, text=True,
-                          check=False)
-    if done.returncode != 0:
-        raise SystemExit(done.stdout)
-
-
 def build(tests: list[Test]) -> None:
     """Builds only the programs that these tests need, because the build's check of the cores would refuse the
     switches."""
@@ -124,7 +97,7 @@ def build(tests: list[Test]) -> None:
     if not all(test.name.startswith(("unit/", "sim")) for test in tests):
         targets += [os.path.relpath(path, BUILD) for path in introspect("installed") if path.startswith(f"{BUILD}/")]
         targets.append("tests/crash/fault.so")
-    ninja(*targets)
+    COPY.compile(*targets)
 
 
 def introspect(what: str) -> list | dict:
