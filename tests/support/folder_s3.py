@@ -1,5 +1,6 @@
-"""A directory archive served as an S3 bucket on loopback, for tests that count, delay or disturb the requests of a
-restore. It checks no signature, and takes little CPU: s3.py has the real servers."""
+"""A directory archive served as an S3 bucket on loopback, for tests that damage its objects, or count, delay or disturb
+requests. It starts at once, checks no signature, and takes little CPU. s3.py has the real servers, and a proxy that can
+stand before this one too."""
 
 import contextlib
 import socketserver
@@ -15,13 +16,24 @@ PAGE_KEYS = 1000
 
 
 class Asked(NamedTuple):
-    """A request. `kind` is GET, PUT, DELETE or LIST, and `key` is a path below the archive's folder."""
+    """A request. `kind` is GET, PUT, DELETE or LIST, and `key` is a path below the archive's folder.
+    `archive` is the first part of the path in the bucket, such as the last word of URL."""
 
     kind: str
+    archive: str
     key: str
     query: dict[str, str]
     token: str
     body: bytes
+
+
+def asked_of(method: str, target: str, body: bytes, token: str = "") -> Asked:
+    """Parses a request's target."""
+    path, _, query = target.partition("?")
+    fields = dict(urllib.parse.parse_qsl(query, keep_blank_values=True))
+    in_bucket = fields.get("prefix", "") if query else urllib.parse.unquote(path).removeprefix("/bucket").lstrip("/")
+    archive, _, key = in_bucket.partition("/")
+    return Asked("LIST" if query else method, archive, key, fields, token, body)
 
 
 class Answer(NamedTuple):
@@ -39,7 +51,8 @@ def refusal(status: int, code: str) -> Answer:
 
 class FolderServer(socketserver.ThreadingTCPServer):
     """`behaviour` answers each request, and None breaks the connection. `downloads` has the key and the bytes of each
-    GET that it answered with an object."""
+    GET that it answered with an object. `cold` has the files whose storage class is GLACIER, and `settings` is the
+    answer to a question about the bucket itself."""
 
     daemon_threads = True
     request_queue_size = 128
@@ -49,12 +62,14 @@ class FolderServer(socketserver.ThreadingTCPServer):
         self.folder, self.credentials = folder, folder.with_name(folder.name + "-credentials")
         self.behaviour: Callable[[Asked], Answer | None] = self.answer
         self.downloads: list[tuple[str, int]] = []
+        self.cold: set[Path] = set()
+        self.settings = refusal(501, "NotImplemented")
         self.set_token("")
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
-    def config(self) -> dict[str, Any]:
-        """Returns a node's settings for this server, except for archive.url."""
-        endpoint = f"http://127.0.0.1:{self.server_address[1]}"
+    def config(self, port: int | None = None) -> dict[str, Any]:
+        """Returns a node's settings for this server, or for a proxy at `port`, except for archive.url."""
+        endpoint = f"http://127.0.0.1:{port or self.server_address[1]}"
         return {"archive.endpoint": endpoint, "archive.credentials_file": self.credentials}
 
     def set_token(self, token: str) -> None:
@@ -64,31 +79,41 @@ class FolderServer(socketserver.ThreadingTCPServer):
         new.write_text(f"[default]\naws_access_key_id = a\naws_secret_access_key = b\n{session}", encoding="ascii")
         new.rename(self.credentials)
 
+    def path_of(self, asked: Asked) -> Path:
+        """Returns the file or folder that a request names. Another archive than that of URL has a folder beside it."""
+        beside = self.folder.with_name(f"{self.folder.name}-{asked.archive}")
+        return (self.folder if asked.archive == Path(URL).name else beside) / asked.key
+
+    def send(self, method: str, target: str, body: bytes, _: dict[str, str]) -> Answer:
+        """Answers a request that s3.Proxy passes on."""
+        return self.answer(asked_of(method, target, body))
+
     def answer(self, asked: Asked) -> Answer:
         """Answers as a healthy storage does."""
-        path = self.folder / asked.key
+        path = self.path_of(asked)
         if asked.kind == "LIST":
-            return self.listing(asked.query) if "list-type" in asked.query else refusal(501, "NotImplemented")
+            return self.listing(path, asked.query) if "list-type" in asked.query else self.settings
         if asked.kind == "PUT":
             path.parent.mkdir(parents=True, exist_ok=True)
             path.with_suffix(".part").write_bytes(asked.body)
             path.with_suffix(".part").rename(path)
         elif asked.kind == "DELETE":
             path.unlink(missing_ok=True)
+        elif path in self.cold and path.exists():
+            return refusal(403, "InvalidObjectState")
         try:
             return Answer(200, path.read_bytes() if asked.kind == "GET" else b"")
         except FileNotFoundError:
             return refusal(404, "NoSuchKey")
 
-    def listing(self, query: dict[str, str]) -> Answer:
+    def listing(self, folder: Path, query: dict[str, str]) -> Answer:
         """Lists one page of one folder."""
         prefix, after = query["prefix"], query.get("continuation-token", "")
-        folder = self.folder / prefix.partition("/")[2]
         names = sorted(path.name for path in folder.glob("*") if path.name > after and not path.suffix)
         rows = [f"<IsTruncated>{str(len(names) > PAGE_KEYS).lower()}</IsTruncated>"]
         for name in names[:PAGE_KEYS]:
             with contextlib.suppress(FileNotFoundError):
-                rows.append(row_of(prefix, folder / name))
+                rows.append(row_of(prefix, folder / name, folder / name in self.cold))
         if len(names) > PAGE_KEYS:
             rows.append(f"<NextContinuationToken>{names[PAGE_KEYS - 1]}</NextContinuationToken>")
         return Answer(200, f"<ListBucketResult>{''.join(rows)}</ListBucketResult>".encode())
@@ -101,14 +126,14 @@ class FolderServer(socketserver.ThreadingTCPServer):
         self.server_close()
 
 
-def row_of(prefix: str, path: Path) -> str:
+def row_of(prefix: str, path: Path, is_cold: bool) -> str:
     """Returns the XML for one file or folder in a listing."""
     if path.is_dir():
         return f"<CommonPrefixes><Prefix>{prefix}{path.name}/</Prefix></CommonPrefixes>"
     info = path.stat()
     modified = time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(info.st_mtime))
     fields = f"<Key>{prefix}{path.name}</Key><LastModified>{modified}</LastModified><Size>{info.st_size}</Size>"
-    return f"<Contents>{fields}</Contents>"
+    return f"<Contents>{fields}<StorageClass>{'GLACIER' if is_cold else 'STANDARD'}</StorageClass></Contents>"
 
 
 class Connection(socketserver.StreamRequestHandler):
@@ -138,10 +163,7 @@ class Connection(socketserver.StreamRequestHandler):
             return None
         method, target, _ = lines[0].split()
         headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines[1:])}
-        path, _, query = target.partition("?")
         length = int(headers.get("content-length", 0))
         body = self.rfile.read(length)
-        fields = dict(urllib.parse.parse_qsl(query, keep_blank_values=True))
         token = headers.get("x-amz-security-token", "")
-        asked = Asked("LIST" if query else method, path.removeprefix("/bucket/shop/"), fields, token, body)
-        return asked if len(body) == length else None
+        return asked_of(method, target, body, token) if len(body) == length else None

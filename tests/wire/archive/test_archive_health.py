@@ -17,11 +17,11 @@ from pathlib import Path
 
 import pytest
 from support.archive import QUICK, gauge, objects, state_of, wait_archived
+from support.folder_s3 import URL, Answer, FolderServer
 from support.loopback import Ports, loopback_cluster
 from support.node import Node, Start, wait_for
 from support.ordered import append
 from support.s3 import Proxy, refusal
-from support.s3_folder import FolderServer
 
 pytestmark = pytest.mark.slow
 EVENTS = [(f"order-{number}", "Placed") for number in range(40)]
@@ -30,7 +30,8 @@ SCRUBBING = QUICK | {"archive.scrub_interval_ms": 500, "archive.scrub_bytes_per_
 
 @pytest.fixture
 def proxy(tmp_path: Path) -> Iterator[Proxy]:
-    with Proxy(FolderServer(tmp_path / "s3")) as made:
+    with FolderServer(tmp_path / "shop") as server, Proxy(server) as made:
+        server.settings = Answer(HTTPStatus.OK, b"<VersioningConfiguration/>")
         yield made
 
 
@@ -93,8 +94,8 @@ def test_a_new_url_is_no_loss_and_has_no_backup_at_first(start: Start, tmp_path:
 
 def test_cold_objects_are_uploaded_again_only_once(start: Start, proxy: Proxy) -> None:
     """The second time, the objects stay cold, and the archive can't be restored."""
-    node = start(SCRUBBING | proxy.server.config("shop", proxy.port) | {"bucket.count": 1})
-    root = proxy.server.root / "bucket/shop"
+    node = start(SCRUBBING | proxy.server.config(proxy.port) | {"archive.url": URL, "bucket.count": 1})
+    root = proxy.server.folder
     fill(node)
     proxy.server.cold |= set(objects(root))
     wait_status(node, "note: archive: .* was in cold storage")
@@ -109,7 +110,7 @@ def test_cold_objects_are_uploaded_again_only_once(start: Start, proxy: Proxy) -
 
 
 def test_the_recovery_point_stands_still_while_nothing_can_be_read(start: Start, proxy: Proxy) -> None:
-    node = start(SCRUBBING | proxy.server.config("shop", proxy.port))
+    node = start(SCRUBBING | proxy.server.config(proxy.port) | {"archive.url": URL})
     fill(node)
     puts, denied = proxy.requests["PUT"], refusal(HTTPStatus.FORBIDDEN, "AccessDenied")
     with proxy.behaving(lambda request: denied if request.kind == "GET" else proxy.forward(request)):
