@@ -117,7 +117,8 @@ class Checker:
         self.finals, self.rafts, self.logs = {}, {}, {}
         self.done = {}      # partition -> ([time], [state proven by then])
         self.figures = {"events": 0, "ok": 0, "conflict": 0, "fail": 0, "unknown": 0, "reads": 0, "reads_failed": 0,
-                        "retries": 0, "delivered": 0, "late_refusals": 0, "stale_ms_max": 0.0, "codes": {}}
+                        "retries": 0, "delivered": 0, "late_refusals": 0, "disconnects": 0, "stale_ms_max": 0.0,
+                        "codes": {}}
 
     def problem(self, kind, text):
         self.counts[kind] = self.counts.get(kind, 0) + 1
@@ -180,6 +181,9 @@ class Checker:
         slot = (line["name"], line["p"], line["key"], line["stream"])
         self.subs.setdefault(slot, []).append(line)
         self.figures["delivered"] += len(line["got"])
+
+    def _take_disconnect(self, line):
+        self.figures["disconnects"] += 1
 
     def _take_problem(self, line):
         self.problem(line["kind"], line["text"])

@@ -11,7 +11,7 @@ import time
 
 import hiredis
 from checker import Checker
-from history import crc, event_name, load, now
+from history import acknowledged, crc, event_name, final_event, load, now
 from nodes import BUCKETS, Cluster, wait_for
 from support.timing import DEADLINE_S, goal_factor
 from workload import ACTIVE, HOT, KEYS, NOTHING
@@ -84,13 +84,6 @@ def scan(node, partitions):
     return out
 
 
-def final_event(event):
-    stream, name = event[b"stream_id"], event[b"event_name"]
-    return [event[b"partition_sequence"], event[b"event_id"].decode(), name.decode(), stream.decode(),
-            event[b"partition_key"].decode(), event[b"stream_version"], event[b"transaction_id"].decode(),
-            crc(stream, name, event[b"payload"], event[b"metadata"])]
-
-
 class Clients:
     """One process of workload.py."""
 
@@ -146,6 +139,7 @@ class Trial:
         self.stale_s = None
         self.operations = 0
         self.counts = {}
+        self.last_stats = []  # of each process of clients
 
     def __enter__(self):
         return self
@@ -243,17 +237,13 @@ class Trial:
         good = isinstance(reply, dict)
         self.expect(good, f"an append of {self.sent['group']}: {reply!r}")
         if good:
-            self.sent.update(ret=now(), result="ok", first=reply[b"partition_sequence"],
-                             versions=[reply[b"stream_version"]], ids=[reply[b"event_id"].decode()])
+            self.sent.update(acknowledged(reply), ret=now())
 
     def took_all(self, reply):
         """The same for a transaction of several; whether it was stored is for the scenario to judge."""
         good = isinstance(reply, dict)
         if good:
-            events = reply[b"events"]
-            self.sent.update(ret=now(), result="ok", first=reply[b"first_partition_sequence"],
-                             versions=[event[b"stream_version"] for event in events],
-                             ids=[event[b"event_id"].decode() for event in events])
+            self.sent.update(acknowledged(reply), ret=now())
         return good
 
     def say(self, text):
@@ -292,7 +282,7 @@ class Trial:
         done = subscriber.ask("finish " + json.dumps(targets))
         if done["late"]:
             self.problems.append(("subscription", f"{done['late']} subscribers didn't reach the end in time"))
-        writer.ask("finish")
+        self.last_stats = [writer.ask("finish"), done]
         for clients in self.clients:
             clients.process.wait(DEADLINE_S)
         for text in self.cluster.stop():

@@ -7,7 +7,9 @@ CONFIG: name (of this process; part of every event's name), out (the history fil
 (the words that each connection begins with), writers, probers, readers, subscribers, seed, pause_ms (mean, between a
 writer's turns), probe_ms (between a prober's), hot (part of the appends that go to streams which all writers share),
 timeout_s (for an answer, then the connection is given up), mixed (most subscribers follow one partition),
-deadline_s (for the outcome of the last appends, and for subscribers to reach the end).
+deadline_s (for the outcome of the last appends, and for subscribers to reach the end). Optional are: wrong (part of the
+appends whose last event expects a version that is too high), old (part of the reads that may go far back in a
+partition), wildcard (subscribers follow `*` instead of a list of partitions), bytes_max (of an append's payloads).
 
 Commands on standard input, a line each, each answered with one line of JSON on standard output:
     stats               {"acked": [count by partition], "errors": {...}, ...}
@@ -21,6 +23,7 @@ import collections
 import functools
 import hashlib
 import json
+import math
 import os
 import random
 import sys
@@ -29,7 +32,7 @@ import hiredis
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
-from history import Recorder, crc, event_name, now  # noqa: E402
+from history import Recorder, acknowledged, crc, event_name, now, refused  # noqa: E402
 from support import ids  # noqa: E402
 
 PARTITIONS, BUCKETS = 32, 4
@@ -67,6 +70,7 @@ class Connection(asyncio.Protocol):
         self.reader = hiredis.Reader(notEnoughData=NOTHING)
         self.transport = None
         self.is_lost = False
+        self.since, self.is_greeted = now(), False
         self.on_push = None
         self.on_lost = None
 
@@ -74,6 +78,8 @@ class Connection(asyncio.Protocol):
         self.transport = transport
 
     def connection_lost(self, error):
+        if self.is_greeted and not self.is_lost and not self.world.recorder.file.closed:
+            self.world.recorder.add({"op": "disconnect", "conn": self.number, "since": self.since, "t": now()})
         self.is_lost = True
         while self.waiting:
             future = self.waiting.popleft()
@@ -140,6 +146,7 @@ class World:
         self.targets = None           # of the subscribers, once told
         self.versions = {}            # hot (partition, stream) -> last version that anybody heard of
         self.recent = collections.deque(maxlen=400)  # (partition, sequence, id) acknowledged
+        self.scanned = None           # an event as EPSCAN returned it
         self.lengths = [0] * ACTIVE   # states that somebody has seen
         self.acked = [0] * ACTIVE
         self.errors = collections.Counter()
@@ -167,7 +174,7 @@ class World:
                         lambda c=connection: c, host, port), CONNECT_TIMEOUT_S)
                     reply, _ = await asyncio.wait_for(connection.send(*self.hello)[2], CONNECT_TIMEOUT_S)
                     if not isinstance(reply, hiredis.HiredisError):
-                        connection.n = 0
+                        connection.n, connection.is_greeted = 0, True
                         self.connects += 1
                         return connection
                     self.errors["connect " + str(reply).split(" ", 1)[0]] += 1
@@ -177,6 +184,10 @@ class World:
                 if connection.transport:
                     connection.close()
             await asyncio.sleep(0.02)  # all nodes refuse: paces the tries
+
+    def draws(self, share, rng):
+        """Decides at random, by an optional part in the configuration."""
+        return share in self.config and rng.random() < self.config[share]
 
     def problem(self, kind, text):
         self.recorder.add({"op": "problem", "kind": kind, "text": text})
@@ -223,18 +234,6 @@ class Append:
         self.tries += 1
         return {"op": "append", "group": self.name, "conn": connection.number, "n": n, "node": connection.node,
                 "call": call, "ret": None, "p": self.p, "key": self.key, "events": self.events, "result": "unknown"}
-
-
-def told_of(text):
-    """[stream, current, expected] of a WRONGVER's text; None where it says something else."""
-    words = text.split(" ")
-    try:
-        current, expected = words[words.index("is") + 1], words[words.index("expected") + 1]
-        stream = text.rsplit(" stream id ", 1)[1]
-    except (ValueError, IndexError):
-        return None
-    number = [int(word) if word.isdigit() else word for word in (current, expected)]
-    return [stream, *number]
 
 
 class Writer:
@@ -315,7 +314,10 @@ class Writer:
             version = planned.get(slot, self.known(slot))
             expected.append("empty" if version < 0 else version)
             planned[slot] = version + 1
-        return Append(self.world, p, streams, expected, self.rng.random() < 0.8, f"{self.world.name}{self.number}")
+        if self.world.draws("wrong", self.rng):
+            expected[-1] = version + 7
+        append = Append(self.world, p, streams, expected, self.rng.random() < 0.8, f"{self.world.name}{self.number}")
+        return append if sum(map(len, append.payloads)) <= self.world.config.get("bytes_max", math.inf) else None
 
     def known(self, slot):
         return (self.world.versions if slot in HOT else self.versions).get(slot, -1)
@@ -353,30 +355,22 @@ class Writer:
         world = self.world
         if isinstance(reply, hiredis.HiredisError):
             return self.refused(append, line, str(reply))
-        single = len(append.streams) == 1
-        stored = [reply] if single else reply[b"events"]
-        line["result"] = "ok"
-        line["first"] = reply[b"partition_sequence" if single else b"first_partition_sequence"]
-        line["versions"] = [event[b"stream_version"] for event in stored]
-        line["ids"] = [event[b"event_id"].decode() for event in stored]
+        line.update(acknowledged(reply))
         for i, stream in enumerate(append.streams):
             self.learn((append.p, stream), line["versions"][i])
             world.recent.append((append.p, line["first"] + i, line["ids"][i]))
-        world.lengths[append.p] = max(world.lengths[append.p], line["first"] + len(stored))
+        world.lengths[append.p] = max(world.lengths[append.p], line["first"] + len(append.streams))
         world.acked[append.p] += 1
         return False
 
     def refused(self, append, line, text):
-        code = text.split(" ", 1)[0]
-        if code == "WRONGVER":
-            line["result"], line["told"] = "conflict", told_of(text)
+        line.update(refused(text))
+        if line["result"] == "conflict":
             if line["told"]:
                 stream, current, _ = line["told"]
                 self.learn((append.p, stream), -1 if current == "empty" else current)
             return False
-        unknown = code == "TIMEOUT" or (code == "WRITEERR" and "input/output" in text)
-        line["result"], line["code"] = "unknown" if unknown else "fail", code
-        self.world.errors[code] += 1
+        self.world.errors[line["code"]] += 1
         return self.rng.random() < 0.7
 
 
@@ -441,10 +435,12 @@ class Reader:
         kind = rng.choice(["epseq", "epscan", "escan", "esver", "eget"])
         line = {"op": "read", "conn": connection.number, "node": connection.node, "p": p, "kind": kind,
                 "mode": "default"}
+        is_old, scanned = world.draws("old", rng), None
         if kind == "epseq":
             words = ["EPSEQ", str(p)]
         elif kind == "epscan":
-            line.update({"from": max(0, world.lengths[p] - rng.randrange(30)), "count": rng.choice([5, 50])})
+            back = rng.randrange(world.lengths[p] + 1 if is_old else 30)
+            line.update({"from": max(0, world.lengths[p] - back), "count": rng.choice([5, 50])})
             line["to"] = rng.choice([None, None, line["from"] + rng.randrange(20)])
             words = ["EPSCAN", str(p), str(line["from"]), "+" if line["to"] is None else str(line["to"]), "COUNT",
                      str(line["count"])]
@@ -452,6 +448,8 @@ class Reader:
             if not world.recent:
                 return
             line["p"], _, line["id"] = rng.choice(world.recent)
+            if is_old and (scanned := world.scanned):
+                line["p"], line["id"] = scanned[b"partition_id"], scanned[b"event_id"].decode()
             words = ["EGET", line["id"]]
         else:
             line["p"], line["stream"] = rng.choice(HOT)
@@ -465,6 +463,8 @@ class Reader:
         try:
             reply, line["ret"] = await connection.wait(future)
             Reader.take(world, line, reply)
+            if scanned and line["result"] == "ok" and reply != scanned:
+                world.problem("content", f"EGET returned {reply!r:.500}, but EPSCAN {scanned!r:.500}")
         except Lost:
             line.update(ret=None, result="fail", code=None)
             raise
@@ -488,6 +488,8 @@ class Reader:
             line["events"] = [[event[place], event[b"event_id"].decode()] for event in reply[b"events"]]
             for event in reply[b"events"]:
                 check_content(world, event, line["kind"])
+            if line["kind"] == "epscan" and reply[b"events"]:
+                world.scanned = reply[b"events"][0]
 
 
 def check_content(world, event, where):
@@ -508,7 +510,7 @@ class Subscriber:
         self.name = f"{world.name}sub{number}"
         self.rng = random.Random(world.config["seed"] * 1000 + 700 + number)
         self.stream = HOT[number // 3 % len(HOT)] if number % 3 == 2 else None
-        self.partitions = list(range(ACTIVE))
+        self.partitions = list(range(PARTITIONS if world.config.get("wildcard") else ACTIVE))
         if world.config.get("mixed") and number % 10 != 0:
             self.partitions = [number % ACTIVE]
         if self.stream is not None:
@@ -540,7 +542,8 @@ class Subscriber:
         self.subscription, self.cursor = None, -1
         self.starts = list(self.next)
         if self.stream is None:
-            words = ["EPSUB", ",".join(map(str, self.partitions)), "FROM", "MAP"]
+            chosen = "*" if len(self.partitions) == PARTITIONS else ",".join(map(str, self.partitions))
+            words = ["EPSUB", chosen, "FROM", "MAP"]
             words += [f"{p}={start}" for p, start in zip(self.partitions, self.next)]
         else:
             words = ["ESUB", self.stream[1], "PARTITION_KEY", KEYS[self.stream[0]], "FROM", str(self.next[0])]
@@ -569,7 +572,9 @@ class Subscriber:
         if push[0] != b"message":
             self.world.problem("subscription", f"{self.name}: a push {push[:2]!r}")
             return
-        _, _, cursor, event = push
+        _, subscription, cursor, event = push
+        if subscription.decode() != self.subscription:
+            self.world.problem("subscription", f"{self.name}: a message of {subscription!r}, not {self.subscription}")
         if cursor != self.cursor + 1:
             self.world.problem("subscription", f"{self.name}: cursor {cursor} behind {self.cursor}")
         self.cursor = cursor
@@ -584,9 +589,13 @@ class Subscriber:
         if len(self.got[at]) >= SUB_LINE_EVENTS:
             self.write()
         if (cursor + 1) % (WINDOW // 4) == 0 and not self.connection.is_lost:
-            self.connection.send("EACK", self.subscription or push[1].decode(), str(cursor))
+            self.connection.send("EACK", subscription, str(cursor))[2].add_done_callback(self.on_acknowledged)
         if self.world.targets is not None:
             self.moved.set()
+
+    def on_acknowledged(self, future):
+        if not future.exception() and (reply := future.result()[0]) != b"OK":
+            self.world.errors["acknowledge " + str(reply).split(" ", 1)[0]] += 1
 
     def complete(self):
         targets = self.world.targets
@@ -618,7 +627,7 @@ async def commands(world, writers, subscribers):
         if not line or word == "finish":
             world.stopping.set()
             await asyncio.gather(*writers)
-            world.targets = json.loads(rest) if rest else {"p": dict.fromkeys(map(str, range(ACTIVE)), 0),
+            world.targets = json.loads(rest) if rest else {"p": dict.fromkeys(map(str, range(PARTITIONS)), 0),
                                                            "s": {f"{p} {stream}": 0 for p, stream in HOT}}
             await asyncio.wait(subscribers, timeout=world.deadline_s) if subscribers else None
             late = [task for task in subscribers if not task.done()]

@@ -6,13 +6,16 @@ import random
 import re
 import shutil
 import subprocess
+import sys
 import threading
 
 import pytest
 from shared.data_files import dump_file, flip
-from support import history, workload
-from support.node import Node, wait_for
-from support.script import Script
+from support.node import ROOT, Node, wait_for
+
+sys.path.append(os.path.join(ROOT, "tests", "cluster"))
+
+from script import Script, problems, scan_all  # noqa: E402
 
 CONFIG = {"segment.size_bytes": 131072, "bucket.count": 2, "partition.count": 2}
 CLUSTER = {"node.count": 2, "node.index": 0, "cluster.secret": "0123456789abcdef",
@@ -127,11 +130,10 @@ def test_a_backup_beside_what_it_copies_is_told(stored, tmp_path):
 def test_a_restored_node_has_it_all(stored, tmp_path, next_port):
     node, scripts = stored
     path, _ = backup(node, tmp_path)
-    sent = [op for script in scripts for op in script.ops]
     told = node.cli("restore", path, "-d", str(tmp_path / "data")).stdout
     with Node(tmp_path / "data", next_port(), CONFIG) as restored:
-        final = workload.scan_all(restored.port, range(2))
-        assert history.check(sent, final) == []
+        final = scan_all(restored, range(2))
+        assert problems(scripts, final) == []
         for partition, events in final.items():
             assert f" {partition}:{len(events) - 1}" in told
         later = Script(restored, partition=0, partitions=2, seed=1)
@@ -220,7 +222,7 @@ def test_damage_ends_a_backup_and_is_named(stored, tmp_path):
 
 def test_a_running_node_is_verified_to_its_end(stored):
     node, scripts = stored
-    sent = sum(len(events) for events in workload.scan_all(node.port, range(2)).values())
+    sent = sum(len(events) for events in scan_all(node, range(2)).values())
     found = json.loads(node.cli("verify", "--json", node.dir).stdout)
     assert found["ok"] and found["running"] and sum(bucket["events"] for bucket in found["buckets"]) == sent
     sealed, newest = node.segments()[0][0], node.segments()[0][-1]
