@@ -4,9 +4,6 @@ executable('bench-consume', 'consume.c', 'generator.c', include_directories: roo
   dependencies: [dependency('hiredis')])
 executable('bench-disk', 'disk.c', dependencies: [threads])
 executable('bench-hop', 'hop.c')
-executable('bench-peers', 'peers.c', '../unit/netd/peers_support.c',
-  include_directories: root, link_with: [peers_lib, netd_core_lib, proto_lib, common_lib],
-  dependencies: [uv, threads, crypto, lz4])
 executable('bench-instructions', 'instructions.c', '../unit/bucketd/mem_disk.c', include_directories: root,
   link_with: [bucket_core_lib, netd_core_lib, proto_lib, common_lib], dependencies: [xxhash])
 executable('scale-load', 'scale/load.c', 'generator.c', include_directories: root,

@@ -1,5 +1,5 @@
 """A store for the benchmarks of filtered reads. `fill` appends very many events of common types, with a few of the type
-NAME spread evenly among them, and `search` finds those by a filtered scan of each partition."""
+NAME spread evenly among them."""
 
 import os
 import subprocess
@@ -24,15 +24,3 @@ def fill(node: Any, folder: str, events: int, rare: int) -> None:
             words = [load, "requests", str(node.port), path, "16", "100", str(events // rare)]
             subprocess.run(words, check=True, stdout=subprocess.DEVNULL)
             client.ok("XADD", f"rare-{part}", "*", "event_name", NAME)
-
-
-def search(client: Any) -> int:
-    """Returns how many rare events are found."""
-    found = 0
-    for partition in range(PARTITIONS):
-        more, start = True, "-"
-        while more:
-            reply = client.ok("EPSCAN", partition, start, "+", "COUNT", 1000, "EVENT", 1, NAME, timeout=60.0)
-            more, start = reply["has_more"], reply["next"]
-            found += len(reply["events"])
-    return found
