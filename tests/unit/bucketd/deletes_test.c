@@ -374,6 +374,8 @@ START_TEST(acked_deletes_nothing_while_the_groups_are_lost)
     struct bucket_run *run = open_example(&(struct example){"ee", .group = STREAM});
     restart(run);
     run->bucket->ledger.lost = true;
+    /* A trim that would take no event needn't know the groups. */
+    check_example(run, &(struct example){.ask = {.number = 2, .flags = DELETION_ACKED}});
     check_example(run, &(struct example){.ask.flags = DELETION_ACKED, .error = ERR_READ});
     check_example(run, &(struct example){.ids = "0", .ask.flags = ACKED, .error = ERR_READ});
     check_example(run, &(struct example){.ids = "0", .deleted = 1, .record = ERASED("0")});

@@ -588,6 +588,32 @@ START_TEST(a_single_node_carries_out_the_deletions_that_corruption_has_left)
 }
 END_TEST
 
+/* The search waits for the disk more often than the pager allows work that reports no progress. */
+START_TEST(following_a_stream_through_cold_segments_never_blocks)
+{
+    struct bucket_run *run = open_erasing(RUN_CONTENT_NONE);
+    while (bucket_run_segments(run) < 40)
+        bucket_run_append(run, 0, "a", 3000);
+    delete_in(run, "b", DELETION_BELOW, 1); /* Its round plans all segments so far. */
+    let_pass(run, QUIET_NS);
+    erase_now(run, "a", 0);
+    run->config.read_files = 1; /* A job then reads only one segment's index. */
+    restart(run);
+    run->mem->cold = true;
+    await_round(run);
+    const struct scope *scope = &reclaim_of(run)->scope;
+    while (scope->before == UINT64_MAX) /* until the first segment with the stream is found */
+        step(run);
+    run->mem->reads = (struct mem_reads){0};
+    while (!scope_is_known(scope))
+        step(run);
+    ck_assert_uint_eq(run->mem->reads.blocking, 0);
+    ck_assert_uint_gt(run->mem->reads.jobs, 20);
+    ck_assert(scope_has(scope, 0) && !scope_has(scope, 20));
+    bucket_run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("reclaim");
@@ -608,5 +634,6 @@ int main(void)
                         2 * FAULTS);
     tcase_add_test(tcase, a_new_file_is_another_edition_of_the_same_segment);
     tcase_add_loop_test(tcase, a_replica_leaves_a_corrupt_segment_to_the_repair_and_goes_on, 0, 2);
+    tcase_add_test(tcase, following_a_stream_through_cold_segments_never_blocks);
     return run_case(tcase);
 }
