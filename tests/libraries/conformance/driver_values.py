@@ -13,17 +13,14 @@ from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-import sierradb
-from sierradb import Batch, Erased, Erasure, Event, Group, NewEvent, Outcome, Query, Versions, errors
+from sierradb import Batch, Erased, Erasure, Event, Group, NewEvent, Outcome, Personal, Query, Versions, errors
 from sierradb.groups import DeliveredEvent
 from sierradb.model import milliseconds, to_bytes
 
-Personal = getattr(sierradb, "Personal", type("Personal", (), {}))
-ForgottenError = getattr(sierradb, "ForgottenError", type("ForgottenError", (errors.Error,), {}))
 RECORDS = {kind.__name__: kind for kind in (NewEvent, Query, Group, Erased)}
 ERRORS = {"conflict": errors.ConflictError, "unavailable": errors.UnavailableError,
           "unknown": errors.UnknownOutcomeError, "restored": errors.RestoredError, "refused": errors.RefusedError,
-          "forgotten": ForgottenError, "undecodable": errors.DecodingError, "invalid": ValueError,
+          "forgotten": errors.ForgottenError, "undecodable": errors.DecodingError, "invalid": ValueError,
           "incomplete": TypeError, "missing": LookupError}
 EVENT_FIELDS = "version", "position", "type", "payload", "metadata", "tags", "id", "timestamp", "due"
 ERROR_FIELDS = "code", "text", "key", "kind", "source", "version", "position", "is_final", "stream", "type", "subject"
@@ -96,8 +93,7 @@ def encode(value):
         case Erasure() | Outcome():
             return tagged(type(value).__name__, value, *value._fields)
         case Batch():
-            return tagged("Batch", value, *value._fields, "after", "full_checkpoint") | \
-                {"forgotten": list(getattr(value, "forgotten", ()))}
+            return tagged("Batch", value, *value._fields, "after", "full_checkpoint", "forgotten")
         case Versions():
             return tagged("Versions", value, "position") | {"value": list(value)}
         case dict():
@@ -174,7 +170,7 @@ def decode_error(line):
     kind = ERRORS.get(line["error"], RuntimeError)
     if kind is errors.DecodingError:
         return kind(line["stream"], line["version"], line["type"], line["message"])
-    if kind is ForgottenError:
+    if kind is errors.ForgottenError:
         error = kind(line["subject"])
         error.subject, error.args = line["subject"], (line["message"],)
         return error

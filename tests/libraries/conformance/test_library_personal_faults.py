@@ -19,9 +19,9 @@ from pathlib import Path
 
 import pytest
 from driver import RemoteClient
-from driver_values import ForgottenError, Marked
+from driver_values import Marked
 from personal import SECRET, VALUE, values
-from sierradb import Group, NewEvent
+from sierradb import ForgottenError, Group, NewEvent
 from support import archive
 from support.command_line import export, sierradb
 from support.node import wait_for

@@ -12,9 +12,19 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 import pytest
-from driver_values import ForgottenError, Marked
+from driver_values import Marked
 from personal import OTHER_SECRET, SECRET, VALUE, names_a_key, order_of, requests_of, values
-from sierradb import DecodingError, Group, NewEvent, Park, Query, RefusedError, UnavailableError, UnknownOutcomeError
+from sierradb import (
+    DecodingError,
+    ForgottenError,
+    Group,
+    NewEvent,
+    Park,
+    Query,
+    RefusedError,
+    UnavailableError,
+    UnknownOutcomeError,
+)
 from sierradb.folding import snapshots_of
 from support import boxes
 from support.command_line import sierradb
