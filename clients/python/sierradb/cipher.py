@@ -8,11 +8,17 @@ don't. Any further associated data must enter that HMAC too, or nonces would rep
 The package `cryptography` is imported only when a client has a secret."""
 
 import base64
+import binascii
+import functools
 import hmac
 import os
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from .errors import MisuseError
+
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 SECRET_BYTES, KEY_BYTES, NONCE_BYTES, TAG_BYTES = 32, 64, 12, 16
 # A value is padded to a multiple of this length, so that its box shows only its rough length.
@@ -20,16 +26,23 @@ PADDING_BYTES = 32
 Buffer = bytes | bytearray | memoryview
 
 
+@functools.cache
+def aes_gcm() -> tuple[type["AESGCM"], type[Exception]]:
+    """Imports the cipher, and the error that it raises for a wrong tag."""
+    try:
+        from cryptography.exceptions import InvalidTag
+        from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+    except ImportError as error:
+        raise ImportError("`secrets` needs the package cryptography: install sierradb[personal]") from error
+    return AESGCM, InvalidTag
+
+
 class Cipher:
     """Makes and opens boxes under 32 bytes."""
 
     def __init__(self, key: bytes) -> None:
-        try:
-            from cryptography.exceptions import InvalidTag
-            from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-        except ImportError as error:
-            raise ImportError("`secrets` needs the package cryptography: install sierradb[personal]") from error
-        self._aes, self._invalid = AESGCM(key), InvalidTag
+        make, self._invalid = aes_gcm()
+        self._aes = make(key)
 
     def box(self, subject: str, nonce: bytes, text: bytes) -> str:
         """Encrypts a text."""
@@ -38,8 +51,8 @@ class Cipher:
     def open(self, subject: str, box: str) -> bytes | None:
         """Returns a box's text, or None if the box is malformed, changed, or of another key or subject."""
         try:
-            raw = base64.b64decode(box)
-            if base64.b64encode(raw).decode() != box or len(raw) < NONCE_BYTES + TAG_BYTES:
+            raw = binascii.a2b_base64(box)
+            if binascii.b2a_base64(raw, newline=False).decode() != box or len(raw) < NONCE_BYTES + TAG_BYTES:
                 return None
             return self._aes.decrypt(raw[:NONCE_BYTES], raw[NONCE_BYTES:], subject.encode())
         except (ValueError, self._invalid):

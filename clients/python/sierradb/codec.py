@@ -19,7 +19,7 @@ from typing import Any, Generic, TypeVar
 
 from .discretion import summary_of
 from .errors import DecodingError, MisuseError
-from .forms import MARK, captured, check_count, forms_in, parsed, to_bytes
+from .forms import MARK, captured, check_count, forms_in, may_have_forms, parsed, to_bytes
 from .keys import has_snapshots
 from .losses import find_loss
 from .marks import check_marks, personal_fields
@@ -28,7 +28,7 @@ from .opening import PLAIN_WARNING
 from .personal import Tally
 from .plain import from_plain, to_plain
 from .reading import logger
-from .unsealing import UnreadableError, unsealed, with_open_forms, with_personals, without_secrets
+from .unsealing import UnreadableError, Unsealer, refuse_box, with_open_forms, with_personals
 
 E = TypeVar("E")
 S = TypeVar("S")
@@ -315,9 +315,11 @@ def is_snapshot(event: Event) -> bool:
 
 def has_plain_form(payload: bytes) -> bool:
     """Tells whether a stored payload has an open form with a value."""
+    if not may_have_forms(payload):
+        return False
     found: list[bool] = []
     with contextlib.suppress(UnreadableError):
-        unsealed(payload, without_secrets, lambda: found.append(True))
+        Unsealer(refuse_box, lambda: found.append(True)).data_of(payload)
     return bool(found)
 
 

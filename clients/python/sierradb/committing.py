@@ -12,7 +12,7 @@ such as those with the same hash tag, the part of a name in braces."""
 import os
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 from uuid import UUID
 
@@ -23,7 +23,7 @@ from .hooks import with_metadata
 from .keys import beside, key_of
 from .model import NewEvent, Query, Versions, Word
 from .reading import Cursor
-from .sealing import Sealer
+from .sealing import Sealer, plain_options
 from .session import FINAL, Session
 
 CONFLICT = re.compile(r"guard (\d+) (\w+) ?(\d*)")
@@ -62,42 +62,43 @@ class Commit:
     is_callers_key: bool = False
     retries: bool = True
     is_in_doubt: bool = False  # a copy of it is unanswered, and may still arrive
+    # `prepare` sets one of these two: the events' options if they are sent as they are, and otherwise their sealer.
+    _options: list[list[Word]] | None = None
     _sealer: Sealer | None = None
-    _contents: list[tuple[bytes, bytes | None]] | None = None  # each event's payload and metadata, as they are sent
 
-    def prepare(self, session: Session, deadline: float | None) -> Operation[Sealer]:
-        """Encodes and checks the events, and fetches the keys for their personal values, unless that has been done."""
-        if not self._sealer:
-            sealer = Sealer(self.events)
-            if sealer.subjects:
+    def prepare(self, session: Session, deadline: float | None) -> Operation[None]:
+        """Encodes and checks the events, and fetches the keys for their personal values, unless that has been done.
+
+        So a resend has the same bytes, even after a subject is forgotten."""
+        if self._options is None and not self._sealer:
+            self._options = plain_options(self.events)
+            if self._options is None:
+                sealer = Sealer(self.events)
                 yield from sealer.fetch_keys(session, deadline)
-            self._sealer = sealer
-        return self._sealer
+                self._sealer = sealer
 
     def add_marker(self, marker: str) -> None:
         """Adds the event that records a command's id in a stream of its own, which must be empty."""
-        self.events = [*self.events, NewEvent(marker, "CommandHandled")]
-        self.expected = {**self.expected, marker: None}
+        event = NewEvent(marker, "CommandHandled")
+        self.events, self.expected = [*self.events, event], {**self.expected, marker: None}
         if self._sealer:
-            self._sealer.add(self.events[-1])
-
-    def _sealed(self, session: Session, deadline: float | None) -> Operation[list[tuple[bytes, bytes | None]]]:
-        """Returns the events' contents. They are sealed once, so a resend has the same bytes even after `forget`."""
-        if self._contents is None:
-            self._contents = (yield from self.prepare(session, deadline)).contents(self.key)
-        return self._contents
+            self._sealer.add(event)
+        elif self._options:
+            self._options.append(event.options())
 
     def send(self, session: Session, deadline: float | None) -> Operation[tuple[Versions, bool]]:
         """Returns the versions, and whether the command is a repeat. Raises UnsupportedError if ECOMMIT is lacking."""
+        yield from self.prepare(session, deadline)
+        encoded = self._options or [event.options() for event in self._sealed()]
         guards = self._guards()
         words: list[Word] = ["ECOMMIT", "REQUEST", self.key, *("COMPAT",) * self.is_callers_key]
         if self.command:
             words += "COMMAND", *self.command
         for _, clause in guards:
             words += clause
-        for event, content in zip(self.events, (yield from self._sealed(session, deadline)), strict=True):
+        for event, options in zip(self.events, encoded, strict=True):
             # The options begin with the word "payload", but ECOMMIT takes the payload without a name.
-            words += "EVENT", event.stream, event.type, *event.options_with(*content)[1:]
+            words += "EVENT", event.stream, event.type, *options[1:]
         try:
             [reply] = yield from session.request(
                 [words],
@@ -132,11 +133,11 @@ class Commit:
         # A ticket is the entry's id, an @, and more. The older path acknowledges by the bare id.
         more = [("XACK", *self.ack[:2], self.ack[2].partition(b"@")[0])] if self.ack else []
         conditions = [(query, after) for query, after, _ in self.conditions]
-        contents = zip(self.events, (yield from self._sealed(session, deadline)), strict=True)
+        yield from self.prepare(session, deadline)
         return (
             yield from older.append(
                 session,
-                [replace(event, payload=payload, metadata=metadata) for event, (payload, metadata) in contents],
+                self._sealed(),
                 self.expected,
                 conditions,
                 key=self.key,
@@ -155,6 +156,10 @@ class Commit:
         wanted = self.expected[conflict.source] if conflict.kind == "version" else None
         is_lasting = wanted is not None and conflict.version is not None and conflict.version > wanted
         return is_lasting or not (self.events and self.is_in_doubt)
+
+    def _sealed(self) -> Sequence[NewEvent]:
+        """Returns the events of a prepared commit as they are stored."""
+        return self._sealer.sealed(self.key) if self._sealer else self.events
 
     def _streams(self) -> list[str]:
         """Names the commit's streams, by which the session finds its bucket's share of the connections."""

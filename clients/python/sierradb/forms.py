@@ -18,6 +18,8 @@ from .scanning import Object, objects_in, spliced, string_of
 
 MARK, SEALED_VERSION = "sealed_version", 1
 MARK_BYTES = MARK.encode()
+# Metadata that `marked` has made ends in one of these ways, so a reader needn't parse it.
+MARKED_ENDINGS = b'{"sealed_version":1}', b',"sealed_version":1}'
 DOLLAR, BACKSLASH = b"$\\"
 # An escape of a printable ASCII character can hide a name from a search for its bytes.
 ESCAPE = re.compile(rb"\\u00[2-7]")

@@ -17,11 +17,11 @@ from typing import Any, NamedTuple, Self
 from uuid import NAMESPACE_URL, uuid5
 
 from .errors import DecodingError
-from .forms import MARK, MARK_BYTES, SEALED_VERSION, draft_of
+from .forms import MARK, MARK_BYTES, MARKED_ENDINGS, SEALED_VERSION, draft_of
 from .forms import to_bytes as to_bytes
 from .keys import decode, full_name
 from .personal import Personal
-from .unsealing import Opener, UnreadableError, unsealed, without_secrets
+from .unsealing import WITHOUT_SECRETS, UnreadableError, Unsealer
 
 Word = bytes | str | int
 # The columns of an event's row in a reply, which Event reads by index. A read of a single stream has only the first
@@ -69,13 +69,9 @@ class NewEvent:
 
     def options(self) -> list[Word]:
         """Returns the event's options as XADD and EAPPEND take them."""
-        return self.options_with(to_bytes(self.payload), None if self.metadata is None else to_bytes(self.metadata))
-
-    def options_with(self, payload: bytes, metadata: bytes | None) -> list[Word]:
-        """Returns the options, with content that is already encoded."""
-        words: list[Word] = ["payload", payload]
-        if metadata is not None:
-            words += "metadata", metadata
+        words: list[Word] = ["payload", to_bytes(self.payload)]
+        if self.metadata is not None:
+            words += "metadata", to_bytes(self.metadata)
         if self.tags:
             words += "tags", join_tags(self.tags)
         if self.due is not None:
@@ -86,8 +82,8 @@ class NewEvent:
 class Event:
     """A stored event. Its fields are decoded when they are asked for."""
 
-    __slots__ = "_opener", "_row", "_stream"
-    _opener: Opener  # is set only for an event with personal fields, once its keys are fetched
+    __slots__ = "_row", "_stream", "_unsealer"
+    _unsealer: Unsealer  # is set only for an event with personal fields, once its keys are fetched
 
     def __init__(self, row: Sequence[Any], stream: str | None = None) -> None:
         self._row, self._stream = row, stream
@@ -105,7 +101,7 @@ class Event:
             [version, position, *map(to_bytes, (*texts, join_tags(event.tags), event_id)), 0, due], event.stream
         )
         if values:
-            made._opener = lambda subject, box: Personal(subject, json.loads(values[int(box)]))
+            made._unsealer = Unsealer(lambda subject, box: Personal(subject, json.loads(values[int(box)])))
         return made
 
     @property
@@ -139,17 +135,21 @@ class Event:
         """The payload, parsed as JSON. None if it is empty.
 
         Each personal field is a Personal. Raises DecodingError if one can't be opened, as without its key."""
-        if self._row[4] and self._row[4].find(MARK_BYTES) >= 0 and MARK in (meta := self.meta):
-            return self._unsealed(meta[MARK])
+        if (metadata := self._row[4]) and metadata.find(MARK_BYTES) >= 0:
+            if metadata.endswith(MARKED_ENDINGS):
+                return self._unsealed(SEALED_VERSION)
+            if MARK in (meta := self.meta):
+                return self._unsealed(meta[MARK])
         return json.loads(self._row[3] or "null")
 
     def _unsealed(self, sealed_version: object) -> Any:
-        reason = f"it has the {MARK} {sealed_version!r:.20}: upgrade this reader"
         if type(sealed_version) is int and sealed_version == SEALED_VERSION:
             try:
-                return unsealed(self._row[3], getattr(self, "_opener", without_secrets))
+                return getattr(self, "_unsealer", WITHOUT_SECRETS).data_of(self._row[3])
             except UnreadableError as error:
                 reason = str(error)
+        else:
+            reason = f"it has the {MARK} {sealed_version!r:.20}: upgrade this reader"
         raise DecodingError(self.stream, self.version, self.type, reason)
 
     @property
@@ -238,7 +238,8 @@ class Event:
 
 def with_sealed_version(events: Iterable[Event]) -> list[Event]:
     """Returns the events that have personal fields. A search of the bytes rules out most others."""
-    return [one for one in events if (meta := one._row[4]) and meta.find(MARK_BYTES) >= 0 and MARK in one.meta]
+    likely = [one for one in events if (metadata := one._row[4]) and metadata.find(MARK_BYTES) >= 0]
+    return [one for one in likely if one._row[4].endswith(MARKED_ENDINGS) or MARK in one.meta]
 
 
 @dataclass(frozen=True, slots=True)

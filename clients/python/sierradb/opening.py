@@ -6,19 +6,24 @@ subject. A page without `sealed_version` causes no request."""
 
 import functools
 import json
+import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
 from .effects import Operation
 from .errors import DecodingError
+from .forms import has_escapes
 from .model import Event, with_sealed_version
-from .personal import Personal, still_sealed
+from .personal import SUBJECT, Personal, personal_of, still_sealed
 from .session import Session
 from .subjects import Found, Gone, Lack, fetch_keys, stream_of
-from .unsealing import UnreadableError, unsealed
+from .unsealing import UnreadableError, Unsealer
 
 PLAIN_WARNING = "a stored event has a personal value that isn't encrypted, so `forget` can't reach it: erase that event"
+parse_json = json.JSONDecoder().decode
 NOBODY: Personal[Any] = Personal("-", None)
+# Unless a payload escapes ASCII characters, this finds the subject of each of its boxes.
+BOX_SUBJECT = re.compile(rb'"\$sealed"\s*:\s*"(%s):' % SUBJECT.pattern.encode())
 
 
 def open_events(session: Session, events: Iterable[Event], **how: Any) -> Operation[None]:
@@ -28,25 +33,29 @@ def open_events(session: Session, events: Iterable[Event], **how: Any) -> Operat
     subjects = subjects_in(session, sealed)
     if not session.secrets:
         for event in sealed:
-            event._opener = functools.partial(leave_sealed, (event.stream, event.version, event.type))
+            event._unsealer = Unsealer(functools.partial(leave_sealed, (event.stream, event.version, event.type)))
         return
     keys = yield from fetch_keys(session, subjects, **how)
+    unsealer = Unsealer(functools.partial(open_box, keys))
     for event in sealed:
-        event._opener = lambda subject, box: open_box(keys, subject, box)
+        event._unsealer = unsealer
 
 
 def subjects_in(session: Session, events: list[Event]) -> list[str]:
     """Returns the subjects of all boxes. A malformed payload is left for `data` to report."""
+    payloads = b"".join([event.payload for event in events])
+    if not has_escapes(payloads) and b"$personal" not in payloads:
+        return [subject.decode() for subject in dict.fromkeys(BOX_SUBJECT.findall(payloads))]
     subjects: dict[str, None] = {}
 
     def note(subject: str, _: str) -> Personal[Any]:
         subjects[subject] = None
         return NOBODY
 
-    warn = functools.partial(session.warn_once, PLAIN_WARNING)
+    unsealer = Unsealer(note, lambda: session.warn_once(PLAIN_WARNING))
     for event in events:
         try:
-            unsealed(event.payload, note, warn)
+            unsealer.data_of(event.payload)
         except UnreadableError:
             continue
     return list(subjects)
@@ -56,12 +65,12 @@ def open_box(keys: Mapping[str, Found], subject: str, box: str) -> Personal[Any]
     """Returns a box's field."""
     key = keys[subject]
     if key is Gone.FORGOTTEN:
-        return Personal(subject, None)
+        return personal_of(subject, None)
     if isinstance(key, Lack):
         raise UnreadableError(f"the key in {stream_of(subject)} {key.reason}")
-    if (text := key.open(box)) is None or (value := json.loads(text.decode())) is None:
+    if (text := key.open(box)) is None or (value := parse_json(text.decode())) is None:
         raise UnreadableError(f"a box is corrupt, or wasn't made with the key in {stream_of(subject)}")
-    return Personal(subject, value)
+    return personal_of(subject, value)
 
 
 def leave_sealed(event: tuple[str, int, str], subject: str, box: str) -> Personal[Any]:

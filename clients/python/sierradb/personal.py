@@ -152,11 +152,18 @@ def peek(personal: Personal[Any]) -> Any:
 
 def converted(personal: Personal[Any], convert: Callable[[Any], Any]) -> Personal[Any]:
     """Returns the field with its value in another form. One that is sealed or forgotten has none to convert."""
-    if personal.is_sealed or (value := peek(personal)) is None:
+    if personal._box is not None or (value := personal._reveal()) is None:
         return personal
     if (result := convert(value)) is None:
         raise MisuseError("a personal value would become null, which means forgotten: give it a form that JSON has")
-    return Personal(personal.subject, result)
+    return personal_of(personal._subject, result)
+
+
+def personal_of(subject: str, value: Any) -> Personal[Any]:
+    """Makes a field without checking its subject again, which would slow a replay down."""
+    personal: Personal[Any] = object.__new__(Personal)
+    personal._subject, personal._reveal, personal._box = subject, lambda: value, None
+    return personal
 
 
 def still_sealed(subject: str, box: str, failure: Callable[[], Exception]) -> Personal[Any]:

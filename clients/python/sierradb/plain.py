@@ -50,6 +50,8 @@ def from_plain(kind: Any, plain: Any, renamings: list[str] | None = None) -> Any
 
     `renamings` gets a text for each object that has such a name and also lacks a field.
     """
+    if type(plain) is kind and kind in SCALARS:
+        return plain
     origin, inner = typing.get_origin(kind) or kind, typing.get_args(kind) or (Any, Any)
     if plain is None:
         return None

@@ -1,44 +1,53 @@
 """Turns the events of one commit into the bytes that are sent, with a box in the place of each personal value.
 
 That takes three steps. The events are encoded and checked, before any request. Then the subjects' keys are fetched. The
-boxes come last, because they depend on the commit's request key. A commit keeps the result for all its resends."""
+boxes come last, because they depend on the commit's request key. A commit keeps its keys for all its resends."""
 
 import itertools
 from collections.abc import Sequence
+from dataclasses import replace
 
 from .cipher import Key
 from .effects import Operation
 from .errors import MisuseError
-from .forms import draft_of
-from .model import NewEvent, to_bytes
+from .forms import MARK_BYTES, draft_of, may_have_forms
+from .model import NewEvent, Word, to_bytes
+from .personal import Tally
 from .session import Session
 from .subjects import keys_for_writing
 
 
+def plain_options(events: Sequence[NewEvent]) -> list[list[Word]] | None:
+    """Returns each event's options, or None if the events need a Sealer. One search covers the content of all."""
+    with Tally() as tally:
+        options = [event.options() for event in events]
+    content = b"".join([word for words in options for word in words[1:4:2] if isinstance(word, bytes)])
+    return None if tally.readings or may_have_forms(content) or content.find(MARK_BYTES) >= 0 else options
+
+
 class Sealer:
-    """The checked events of one commit. `subjects` has those whose keys it needs."""
+    """The checked events of one commit."""
 
     def __init__(self, events: Sequence[NewEvent]) -> None:
-        self._drafts = [draft_of(event.payload, event.metadata) for event in events]
-        self.subjects = {form.reading.subject: None for draft in self._drafts for form in draft.forms}
+        self._drafts = [(event, draft_of(event.payload, event.metadata)) for event in events]
         self._keys: dict[str, Key] = {}
 
     def add(self, event: NewEvent) -> None:
         """Adds an event of the library's own, which has no personal field."""
-        self._drafts.append(draft_of(event.payload, event.metadata))
+        self._drafts.append((event, draft_of(event.payload, event.metadata)))
 
     def fetch_keys(self, session: Session, deadline: float | None) -> Operation[None]:
-        """Gets the keys. Raises ForgottenError if a subject is forgotten."""
+        """Gets the keys of the subjects that have a value. Raises ForgottenError if one of them is forgotten."""
+        if not (subjects := {form.reading.subject: None for _, draft in self._drafts for form in draft.forms}):
+            return
         if not session.secrets:
             raise MisuseError("a personal value needs a secret: pass Client(secrets=[secret]), with 32 random bytes")
-        self._keys = yield from keys_for_writing(session, self.subjects, deadline)
+        self._keys = yield from keys_for_writing(session, subjects, deadline)
 
-    def contents(self, request: str) -> list[tuple[bytes, bytes | None]]:
-        """Returns each event's payload and metadata, as the request with this key stores them."""
-        if not self.subjects:
-            return [draft[:2] for draft in self._drafts]
-        numbers, key, contents = itertools.count(), to_bytes(request), []
-        for draft in self._drafts:
+    def sealed(self, request: str) -> list[NewEvent]:
+        """Returns the events with the bytes that the request with this key stores."""
+        numbers, key, events = itertools.count(), to_bytes(request), []
+        for event, draft in self._drafts:
             boxes = [self._keys[subject].seal(text, key, next(numbers)) for subject, text in draft.values()]
-            contents.append((draft.sealed(boxes), draft.metadata))
-        return contents
+            events.append(replace(event, payload=draft.sealed(boxes), metadata=draft.metadata))
+        return events

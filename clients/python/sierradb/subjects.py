@@ -122,7 +122,7 @@ def found_in(reply: Any, subject: str, secrets: Secrets) -> Found:
     if event_type == b"$erased" or payload == NO_KEY:
         return Gone.FORGOTTEN
     try:
-        box = json.loads(payload)["key"]
+        box = json.loads(payload.decode())["key"]
     except (ValueError, TypeError, KeyError, RecursionError):
         box = None
     if event_type != KEY_TYPE.encode() or not isinstance(box, str):

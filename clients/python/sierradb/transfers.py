@@ -35,7 +35,9 @@ def pack(commands: Sequence[Command], connection: Any) -> bytes:
 
     It converts each word in Python, which takes a quarter of a short request's CPU time. So a command that needs no
     conversion goes straight to hiredis, if that is installed."""
-    if PACK_COMMAND and len(commands) == 1 and connection.encoder.encoding == "utf-8":
+    if len(commands) > 1:
+        return b"".join([pack([command], connection) for command in commands])
+    if PACK_COMMAND and commands and connection.encoder.encoding == "utf-8":
         words = tuple(commands[0])
         name = words[0]
         if PLAIN_TYPES.issuperset(map(type, words)) and isinstance(name, str) and name.isalpha():

@@ -3,11 +3,14 @@
 personal.py defines the forms. An Opener knows the keys. The errors say what is wrong, but never quote a payload."""
 
 import json
+import re
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any, NoReturn, TypeAlias
 
-from .personal import OPEN, SEALED, VALUE, Personal, is_open_form, is_subject, peek
+from .errors import MisuseError
+from .personal import OPEN, SEALED, SUBJECT, VALUE, Personal, is_open_form, peek
 
+BOXED = re.compile(f"({SUBJECT.pattern}):")
 # An opener gets a subject and a box, and returns the field, or raises UnreadableError.
 Opener: TypeAlias = Callable[[str, str], Personal[Any]]
 
@@ -16,32 +19,45 @@ class UnreadableError(Exception):
     """A personal field can't be read. The text is the reason for a DecodingError."""
 
 
-def unsealed(payload: bytes, opener: Opener, on_plain: Callable[[], None] = lambda: None) -> Any:
-    """Returns the payload's data. `on_plain` hears of each stored open form that has a value."""
+class Unsealer:
+    """Parses payloads. The events of a page share one. `on_plain` hears of each stored open form that has a value."""
 
-    def field_of(members: dict[str, Any]) -> Any:
-        if SEALED in members:
-            subject, colon, box = members[SEALED].partition(":") if isinstance(members[SEALED], str) else ("", "", "")
-            if len(members) == 1 and colon and is_subject(subject):
-                return opener(subject, box)
-        elif OPEN not in members:
-            return members
-        elif is_open_form(members):
-            if members[VALUE] is not None:
-                on_plain()
-            return Personal(members[OPEN], members[VALUE])
-        raise UnreadableError(f"it has an object with the name {OPEN} or {SEALED} that is no personal field")
+    def __init__(self, opener: Opener, on_plain: Callable[[], None] = lambda: None) -> None:
+        def field_of(members: dict[str, Any]) -> Any:
+            if SEALED in members:
+                if len(members) == 1 and type(text := members[SEALED]) is str and (found := BOXED.match(text)):
+                    return opener(found[1], text[found.end() :])
+            elif OPEN not in members:
+                return members
+            elif is_open_form(members):
+                if members[VALUE] is not None:
+                    on_plain()
+                return Personal(members[OPEN], members[VALUE])
+            raise UnreadableError(f"it has an object with the name {OPEN} or {SEALED} that is no personal field")
 
-    try:
-        return json.JSONDecoder(object_hook=field_of).decode(payload.decode() or "null")
-    except (ValueError, RecursionError) as error:
-        kind = type(error).__name__  # The error itself has the text.
-    raise UnreadableError(f"it has `sealed_version`, but its payload or a box isn't JSON ({kind})")
+        self._decode = json.JSONDecoder(object_hook=field_of).decode
+
+    def data_of(self, payload: bytes) -> Any:
+        """Returns the payload's data."""
+        try:
+            return self._decode(payload.decode() or "null")
+        except (ValueError, RecursionError) as error:
+            kind = type(error).__name__  # The error itself has the text.
+        raise UnreadableError(f"it has `sealed_version`, but its payload or a box isn't JSON ({kind})")
+
+    def __deepcopy__(self, memo: object) -> "Unsealer":
+        return self
+
+    def __reduce_ex__(self, protocol: object) -> NoReturn:
+        raise MisuseError("an event with personal fields can't be pickled, because its keys would outlive `forget`")
 
 
-def without_secrets(subject: str, box: str) -> Personal[Any]:
+def refuse_box(subject: str, box: str) -> NoReturn:
     """The opener of a client without `secrets`."""
     raise UnreadableError("it has personal fields: give the client `secrets`, or secrets=[] to leave them sealed")
+
+
+WITHOUT_SECRETS = Unsealer(refuse_box)
 
 
 def with_open_forms(data: Any) -> Any:

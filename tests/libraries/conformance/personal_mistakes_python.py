@@ -25,18 +25,17 @@ MISTAKES = {
     "P3 an escape hides a name": ("forms", "in text)) or has_escapes(text)", "in text))", "reserved_name_in_bytes"),
     "P3 a field may be within another": ("forms", "forms[-1].start > found.start", "False", "within_another"),
     "P3 metadata may have a field": (
-        "forms", "if tally.readings or (meta and may_have_forms(meta) and forms_in(meta)):", "if tally.readings.clear():",
-        "field_in_metadata"),
+        "forms", "if tally.readings or (meta and may_have_forms(meta) and forms_in(meta)):",
+        "if tally.readings.clear():", "field_in_metadata"),
     "P3 any subject is taken": ("personal", "SUBJECT.fullmatch(", "SUBJECT.match(", "1_to_128"),
     "P3 a short secret is taken": ("cipher", "len(bytes(one)) == SECRET_BYTES", "True", "has_32_bytes"),
     "P3 a sealed field is appended": ("forms", "if personal.is_sealed:", "if False:", "passes_upcasters"),
     "P4 a copied sealed_version stays": (
         "forms", "Draft(text, meta and unmarked(meta), [])", "Draft(text, meta, [])", "only_events_with"),
-    "P4 metadata needn't be an object": ("forms", ' and metadata.lstrip().startswith(b"{")', " or not objects and None",
-                                         "is_an_object or only_events_with"),
+    "P4 metadata needn't be an object": ("forms", ' and metadata.lstrip().startswith(b"{")', "", "merely_contains"),
     "P5 each event numbers its boxes anew": (
-        "sealing", "        for draft in self._drafts:\n", "        for draft in self._drafts:\n"
-        "            numbers = itertools.count()\n", "vectors or equal_boxes"),
+        "sealing", "in self._drafts:\n", "in self._drafts:\n            numbers = itertools.count()\n",
+        "vectors or equal_boxes"),
     "P5 the nonce ignores the request": ("cipher", ' + request + b', " + b", "equal_boxes"),
     "P5 no padding": ("cipher", "(-len(text) % PADDING_BYTES)", "0", "vectors"),
     "P6 a writer keeps its own key": (
@@ -49,34 +48,40 @@ MISTAKES = {
         "projecting", "yield from open_events(self._session, events, retries=goes_on)", "pass", "follower_keeps"),
     "P7 a command's events get no keys": (
         "recalling", "yield from open_events(session, events)", "pass", "each_way_to_read and shop"),
-    "P7 any sealed_version is opened": ("model", "sealed_version == SEALED_VERSION", "True", "personal_reading and shop"),
+    "P7 any sealed_version is opened": (
+        "model", "sealed_version == SEALED_VERSION", "True", "personal_reading and shop"),
     "P7 an error quotes a value": ("codec", "(error, is_discreet=True)", "(error, is_discreet=False)", "but_no_text"),
-    "P7 another field takes a Personal": ("plain", "    if type(plain) is Personal:\n", "    if False:\n", "annotation_says"),
+    "P7 another field takes a Personal": (
+        "plain", "    if type(plain) is Personal:\n", "    if False:\n", "annotation_says"),
     "P8 a key can be made after forget": (
         "erasing", "yield from subjects.create(session, {subject: subjects.NO_KEY}, None)", "pass", "its_first_event"),
     "P8 an erased version isn't forgotten": ("subjects", 'event_type == b"$erased" or ', "", "what_else_means"),
-    "P9 a missing key reads as null": ("opening", "key is Gone.FORGOTTEN:", "not hasattr(key, 'open'):", "can_t_be_had"),
+    "P9 a missing key reads as null": (
+        "opening", "key is Gone.FORGOTTEN:", "not hasattr(key, 'open'):", "can_t_be_had"),
     "P9 a trimmed key reads as null": (
         "subjects", '{b"deleted": Gone', '{b"trimmed": Gone.FORGOTTEN, b"deleted": Gone', "can_t_be_had"),
     "P9 a refused key fails the page": ("subjects", '{"NOPERM", "READERR"}', '{"READERR"}', "without_the_permission"),
-    "P9 base64 is read loosely": ("cipher", "base64.b64encode(raw).decode() != box or ", "", "bad_box"),
+    "P9 base64 is read loosely": (
+        "cipher", "binascii.b2a_base64(raw, newline=False).decode() != box or ", "", "bad_box"),
     "P9 an outage counts as a failure": (
         "working", "isinstance(error, KeysUnavailableError)", "False", "outlasts_an_outage_of_the_keys"),
     "P10 keys are cached": (
         "opening", "keys = yield from fetch_keys(session, subjects, **how)",
         "keys = session.keys = (yield from fetch_keys(session, subjects, **how)) | getattr(session, 'keys', {})",
         "later_page"),
-    "P10 keys are read at the node": ("subjects", '"STATE", ', '"STATE", "CONSISTENCY", "NODE", ', "read_linearizably"),
+    "P10 keys are read at the node": (
+        "subjects", '"STATE", ', '"STATE", "CONSISTENCY", "NODE", ', "read_linearizably"),
     "P10 a handler keeps its keys": (
         "working", "if session.secrets is not None and", "if not decision.conflicts and", "fresh_keys"),
     "P10 a second try keeps its keys": ("decision", "open_events(self.session, kept,", "open_events(self.session, [],",
                                         "second_try"),
     "P11 a repeat is refused as forgotten": (
-        "deciding", "events, refusal, commit = [], error, decision.commit_of([])", "raise", "a_forgotten_subject_is_refused"
-        " or current_reads"),
-    "P12 a fold stores values": ("folding", "if home and with_sealed_version(read.events):", "if False:", "no_snapshot"),
+        "deciding", "events, refusal, commit = [], error, decision.commit_of([])", "raise", "subject_is_refused"),
+    "P12 a fold stores values": (
+        "folding", "if home and with_sealed_version(read.events):", "if False:", "no_snapshot"),
     "P12 a dump stores a value": ("folding", "if payload and not tally.readings:", "if payload:", "gets_no_snapshot"),
-    "P13 a category hears of no subject": ("projecting", 'key.startswith("$ce-") and key != KEYS', "False", "no_filter"),
+    "P13 a category hears of no subject": (
+        "projecting", 'key.startswith("$ce-") and key != KEYS', "False", "no_filter"),
     "P13 erasures=False hides subjects": (
         "projecting", " or (forgets and not lacks_keys(self._key))", "", "no_filter"),
     "P13 any version forgets": ("projecting", " and 0 in erasure.versions", "", "version_0_is_erased"),

@@ -112,7 +112,9 @@ def test_each_kind_of_class_is_sealed_and_comes_back(value: Any, codec: Codec[An
     assert VALUE not in event.text + repr(new) + repr(event) + repr(value) + repr(event.data)
     assert (event.meta, codec.decode(event)) == (MARKED, value)
     assert new == codec.encode("s", value) == copy.deepcopy(new)
+    assert codec.decode(copy.deepcopy(event)) == value
     refusal_of(lambda: pickle.dumps(new), Exception)
+    refusal_of(lambda: pickle.dumps(event))
 
 
 def test_a_store_gives_typed_values_back_until_their_subject_is_forgotten(client: Client, place: Place) -> None:
@@ -133,7 +135,7 @@ def test_a_sealed_field_passes_upcasters_but_can_t_be_read_or_appended(client: C
     assert named and named.name.is_sealed and named.name.subject == place.ann
     assert "secrets=[]" in refusal_of(lambda: named.name.value, DecodingError)
     refusal_of(lambda: named.name.is_forgotten, DecodingError)
-    assert "still sealed" in refusal_of(lambda: client.append(NewEvent(place.stream, "Named", [named.name])))
+    assert "can't be appended" in refusal_of(lambda: client.append(NewEvent(place.stream, "Named", [named.name])))
 
 
 def test_a_state_with_a_personal_value_gets_no_snapshot(client: Client, place: Place) -> None:
@@ -292,6 +294,12 @@ def test_an_error_of_decoding_has_the_field_and_the_class_but_no_text() -> None:
     refusal_of(lambda: Codec(Placed, strict=True).decode(event), DecodingError)
 
 
+def test_metadata_that_merely_contains_an_object_is_neither_marked_nor_changed() -> None:
+    assert "must be a JSON object" in refusal_of(lambda: Event.of(NewEvent("s", "Named", NAME, metadata=[{"a": 1}])))
+    event = Event.of(NewEvent("s", "Plain", {"a": 1}, metadata=[MARKED]))
+    assert (event.metadata, event.data) == (b'[{"sealed_version":1}]', {"a": 1})
+
+
 def test_a_decision_is_tested_without_secrets() -> None:
     def greet(view: Any) -> NewEvent:
         return NewEvent("s", "Greeted", {"name": view.read("s")[0].data["name"]})
@@ -302,6 +310,7 @@ def test_a_decision_is_tested_without_secrets() -> None:
 
 
 def test_only_a_secret_needs_cryptography(monkeypatch: pytest.MonkeyPatch) -> None:
+    sierradb.cipher.aes_gcm.cache_clear()
     monkeypatch.setitem(sys.modules, "cryptography.exceptions", None)
     Client(secrets=[]).close()
     with pytest.raises(ImportError, match=r"sierradb\[personal\]"):
