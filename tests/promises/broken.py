@@ -19,7 +19,10 @@ class Fault(enum.Enum):
     NOT_READ = "a read lacks an event"
     NOT_COPIED = "a copy lacks an event"
     RESTORE_UNNOTICED = "a projection goes on with events that a restore has lost"
+    VALUE_LOST = "a personal value doesn't read back, although its subject isn't forgotten"
     # Gone is gone.
+    NOT_FORGOTTEN = "a subject that was forgotten has a value, or isn't reported"
+    STORED_PLAIN = "a personal value is stored without its encryption"
     ERASED_IS_READ = "a read shows erased content"
     ERASED_ON_DISK = "a file has content that is reported as gone"
     PERSON_ON_DISK = "a file has content of a tag that was erased as the manual says"

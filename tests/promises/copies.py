@@ -3,7 +3,7 @@ differ, by piping `sierradb tail` into `sierradb append` (docs/reference/command
 
 After each run, the copy must have each of the source's events with the same id, version and content, no stream may be
 longer than the source's, and each command must count as a repeat. Erasures that are repeated in the copy must take the
-same events there.
+same events there. Personal values must read as in the source, once their keys' erasures are repeated.
 
 A command is an application's id in an ECOMMIT, which the store recognises when it comes again. An erased event has the
 type `$erased`, and an event is promised if readers must still get its content. A position is an event's number in the
@@ -17,7 +17,7 @@ from support.node import Node
 from support.resp import Client, Error
 from support.timing import DEADLINE_S
 
-from . import disasters
+from . import disasters, people
 from .broken import Fault, expect
 from .history import World, observe_all
 from .model import Event
@@ -67,6 +67,7 @@ def update(world: World, copy: Copy, run: str, erasures: str) -> None:
             (repeat_listed if erasures == "listed" else repeat_own)(world, copy, client)
         check_events(world, copy, client, wanted)
         check_commands(world, client)
+    people.check_copy(world, copy.node, copy.erased)
 
 
 def erase(world: World, client: Client, command: Command) -> None:

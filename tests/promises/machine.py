@@ -1,5 +1,5 @@
 """The Hypothesis state machine of the product's model test. An example starts a real store, and runs a series of
-random steps on it: appends, consumer groups, deletions, reads, faults and an operator's commands.
+random steps on it: appends, consumer groups, deletions, personal fields, reads, faults and an operator's commands.
 
 A rule only turns its drawn values into a call of another module. That module sends the requests, updates the model of
 what the store must hold (`world.model`), and raises Broken if a reply contradicts it. After the last step, `end` stops
@@ -35,6 +35,7 @@ from . import (
     edits,
     losses,
     members,
+    people,
     pipelines,
     projections,
     readers,
@@ -145,6 +146,8 @@ class Product(RuleBasedStateMachine):
         for selection, settings in groups:
             workers.create(self.world, self.selection(*selection), "a", "0", settings)
         writers.burst(self.world, [self.draft(number, TYPES[0], TAGS[:1], 0, None) for number in range(8)])
+        for subjects in people.SUBJECTS[:2], people.SUBJECTS[-1:]:
+            people.order(self.world, self.draft(len(subjects), TYPES[1]), subjects)
         for _ in range(joins * may_grow):
             members.join(self.world)
 
@@ -380,6 +383,25 @@ class Product(RuleBasedStateMachine):
         users.attempt(self.world, user, overview)
         users.log_in(self.world, user, requests)
 
+    # Personal fields.
+
+    subjects = one_of(*people.SUBJECTS)
+
+    @rule(drawn=st.lists(st.tuples(drafts, st.lists(subjects, min_size=1, max_size=2)), min_size=1, max_size=3),
+          when=whens)
+    @step
+    def store_personal(self, drawn, when):
+        for (number, type, tags, *_), subjects in drawn:
+            self.send(when, people.order, self.draft(number, type.replace("$entry", "Noted"), tags), subjects)
+
+    @rule(what=one_of("forget", "forget", "recall"), subject=subjects, when=whens,
+          key=one_of("$ce-job", "$et-Paid", "$all"))
+    @step
+    def use_personal(self, what, subject, when, key):
+        if what == "forget":
+            self.send(when, people.forget, subject)
+        people.recall(self.world, key)
+
     # The world around the store.
 
     @rule(seconds=one_of(0.25, 0.25, 1.5, 1.5, 1.5, DAY_S + HOUR_S), node=numbers)
@@ -527,6 +549,7 @@ class Product(RuleBasedStateMachine):
             projections.catch_up(world, projection, is_whole=True)
         for ref in self.refs:
             readers.read_on(world, readers.Reader(Selection(ref)), "XRANGE")
+        people.recall(world, "$ce-job")
         deleters.check_gone(world)
         losses.check_merged(world)
         self.check_files()
@@ -550,6 +573,7 @@ class Product(RuleBasedStateMachine):
         for node in store.nodes:
             done = store.attempt("verify", node=node)
             expect(done.returncode == 0, Fault.CRASHED, done.stdout + done.stderr)
+        people.check_files(self.world)
         lasting = [event for event in self.world.model.events() if event.is_promised and not event.stream.retentions()]
         for event in lasting[-1:]:
             expect(any(deleters.on_disk(self.world, [event.draft])), Fault.NOT_STORED, f"no file has {event}")

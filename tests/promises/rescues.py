@@ -19,7 +19,7 @@ from support import ids
 from support.node import Node
 from support.resp import Client, Error
 
-from . import losses
+from . import losses, people
 from .broken import Fault, expect
 from .history import World, catch_up, judge_content, observe_all
 from .model import PARTITIONS, Event
@@ -73,6 +73,8 @@ def check(world: World, directory: Path, lost: set[Event], when: str, appends: b
     with node_on(world, directory).start() as node, node.client() as client:
         for event in intact(world, lost):
             check_event(client, event, when)
+        if appends:
+            people.check_rescued(world, node, intact(world, lost), lost)
         for partition in range(PARTITIONS):
             stream = ids.stream_in_partition(f"new-{next(world.marks)}", partition, PARTITIONS)
             reply = client.cmd("XADD", stream, "IDMP", "app", stream, "*", "event_name", "Noted")
