@@ -19,14 +19,14 @@ const GCM_OPTIONS = { authTagLength: TAG_BYTES };
 
 /** One subject's key. */
 export class Key {
-  readonly #cipherKey: KeyObject;
+  readonly #cipherKey: Buffer;
   readonly #nonceKey: Buffer;
 
   constructor(
     readonly subject: string,
     bytes: Buffer,
   ) {
-    this.#cipherKey = createSecretKey(bytes.subarray(0, KEY_BYTES / 2));
+    this.#cipherKey = bytes.subarray(0, KEY_BYTES / 2);
     this.#nonceKey = bytes.subarray(KEY_BYTES / 2);
   }
 
@@ -79,12 +79,12 @@ export class Secrets {
   }
 }
 
-function encrypt(key: KeyObject, nonce: Buffer, subject: string, plain: Buffer): string {
+function encrypt(key: KeyObject | Buffer, nonce: Buffer, subject: string, plain: Buffer): string {
   const cipher = createCipheriv(CIPHER, key, nonce, GCM_OPTIONS).setAAD(Buffer.from(subject));
   return Buffer.concat([nonce, cipher.update(plain), cipher.final(), cipher.getAuthTag()]).toString("base64");
 }
 
-function decrypt(key: KeyObject, subject: string, box: string): Buffer | undefined {
+function decrypt(key: KeyObject | Buffer, subject: string, box: string): Buffer | undefined {
   const bytes = Buffer.from(box, "base64");
   // Node's decoder skips what isn't base64.
   if (bytes.length < NONCE_BYTES + TAG_BYTES || bytes.toString("base64") !== box) return undefined;

@@ -18,7 +18,10 @@ export interface Mark {
 
 /** Marks a payload's bytes, which printing and JSON.stringify then leave out. */
 export function marked(bytes: Buffer, mark: Mark = {}): Buffer {
-  return Object.assign(bytes, { [MARK]: mark, [inspect.custom]: HIDDEN, toJSON: HIDDEN });
+  const properties = bytes as unknown as Record<PropertyKey, unknown>; // Object.assign is several times slower
+  properties[MARK] = mark;
+  properties[inspect.custom] = properties.toJSON = HIDDEN;
+  return bytes;
 }
 
 export function markOf(bytes: Buffer): Mark | undefined {
@@ -31,7 +34,7 @@ export function markOf(bytes: Buffer): Mark | undefined {
  */
 export function stringify(data: unknown): { json?: string; isPersonal?: boolean } {
   const json = JSON.stringify(data) as string | undefined;
-  if (!json?.includes('"$personal":')) return { json };
+  if (!json?.includes('$personal":')) return { json };
   const forms = new Set<object>();
   function replace(this: object, name: string, value: unknown): unknown {
     if (name === "$personal" && !forms.has(this)) throw strayName();

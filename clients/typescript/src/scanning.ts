@@ -66,7 +66,7 @@ interface JsonObject {
 
 /** Returns nothing if the bytes have no fields. Throws for a reserved name elsewhere, and for a field within a field. */
 export function scan(bytes: string | Buffer): Scan | undefined {
-  if (typeof bytes !== "string" && !bytes.includes(DOLLAR as number) && !bytes.includes(BACKSLASH as number)) return;
+  if (!mayHaveName(bytes)) return undefined;
   const text = jsonMatching(FIELD_NAMES, bytes);
   if (text === undefined) return undefined;
   const fields: Field[] = [];
@@ -103,7 +103,16 @@ export function withVersion(metadata: string | Buffer, isPersonal: boolean): str
 }
 
 export function strayName(): TypeError {
-  return refusal("the names $personal and $sealed are reserved: use a Personal, and don't copy or spread it");
+  return refusal(
+    "the names $personal and $sealed are reserved for a Personal. Don't spread or clone one, and let a custom codec " +
+      "write it as { $personal: it.subject, value: it.value }",
+  );
+}
+
+/** A search for one character costs far less than a pattern, or than decoding the bytes. */
+function mayHaveName(bytes: string | Buffer): boolean {
+  if (typeof bytes === "string") return bytes.includes("$") || bytes.includes("\\");
+  return bytes.includes(DOLLAR as number) || bytes.includes(BACKSLASH as number);
 }
 
 function fieldOf(text: string, { members, start, end }: JsonObject): Field {

@@ -1,0 +1,295 @@
+// Tests the ways of JavaScript in which a personal value could leak: toJSON, getters, spreads, clones, validators, custom
+// codecs, printing, and a second copy of the package. The conformance suite covers what all libraries share.
+//
+// The tests share one temporary node, and each uses streams and subjects of its own.
+
+import { deepEqual, equal, match, notDeepEqual, ok, rejects, throws } from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { dirname } from "node:path";
+import { after, before, describe, it } from "node:test";
+import { format, inspect } from "node:util";
+import type { Json } from "../src/events.js";
+import * as sierradb from "../src/index.js";
+import {
+  Client,
+  type ClientOptions,
+  type Codec,
+  DecodingError,
+  jsonCodec,
+  Personal,
+  type Schema,
+} from "../src/index.js";
+import { given, givenWith, type TemporaryNode, temporaryNode } from "../src/testing.js";
+import { Drawing } from "./drawing.js";
+
+const VALUE = "Quince Yard";
+const secrets = [randomBytes(32)];
+const ann = () => new Personal("ann", VALUE);
+const placed = (data: unknown, stream = "refused") => ({ stream, type: "Placed", data });
+const openForm = ({ subject, value }: Personal) => ({ $personal: subject, value });
+const codecOf = (schema: Schema<Json>) => jsonCodec({ Placed: schema });
+const downcasting = (downcast: (data: Json) => unknown, plain?: boolean) =>
+  codecOf({ upcasters: [(json) => json], writes: { version: 1, downcast, plain } });
+
+function customCodec(write: (data: Json) => string | Buffer): Codec {
+  return {
+    encode: ({ type, data }) => ({ type, schemaVersion: 1, bytes: Buffer.from(write(data)) }),
+    typeOf: (type) => type,
+    decode: ({ bytes }) => JSON.parse(`${bytes}`),
+  };
+}
+
+function dump(data: unknown, convert: (field: Personal) => unknown = openForm, indent = 0): string {
+  return JSON.stringify(data, (_, it) => (it instanceof Personal ? convert(it) : it), indent);
+}
+
+/** Returns all that the usual ways to print show of a value. */
+function printed(it: unknown): string {
+  const json = JSON.stringify(it, (_, part) => (part?.type === "Buffer" ? `${Buffer.from(part.data)}` : part));
+  const text = `${json} ${it} ${inspect(it, { depth: null, getters: true })} ${format("%o", it)}`;
+  return text.replace(/<Buffer ([\da-f ]+)/g, (_, hex) => `${Buffer.from(hex.replaceAll(" ", ""), "hex")}`);
+}
+
+function isRefusal(error: unknown): boolean {
+  return error instanceof TypeError && !printed(error).includes("Quince");
+}
+
+/** Loads the package once more, as when two dependencies each have their own. */
+function secondCopy(): typeof sierradb {
+  const path = require.resolve("../src/index.js");
+  const loaded = Object.entries(require.cache).filter(([name]) => dirname(name) === dirname(path));
+  for (const [name] of loaded) delete require.cache[name];
+  const copy = require(path);
+  Object.assign(require.cache, Object.fromEntries(loaded));
+  return copy;
+}
+
+describe("personal fields", () => {
+  let node: TemporaryNode;
+  const clients: Client[] = [];
+  const connect = (options: ClientOptions = {}) => {
+    const logger = { warn() {}, error() {} };
+    clients.push(new Client(node.url, { secrets, timeoutMs: 120_000, logger, ...options }));
+    return clients.at(-1) as Client;
+  };
+  const first = async (db: Client, stream: string) => (await db.read(stream).next()).value;
+  before(async () => {
+    node = await temporaryNode({ program: process.env.SIERRADB_TEST_PROGRAM });
+  });
+  after(() => {
+    for (const client of clients) client.close();
+    return node.stop();
+  });
+
+  it("are refused, or none of their values is stored, for any data and serialiser", async () => {
+    const draw = new Drawing(3);
+    const hiding = (data: Json) => (draw.below(2) ? JSON.stringify(dump(data)) : Buffer.from(dump(data), "utf16le"));
+    const sound = [
+      undefined,
+      codecOf({}),
+      downcasting((data) => (Array.isArray(data) ? [...data] : data)),
+      customCodec((data) => dump(data, openForm, draw.below(3))),
+      customCodec((data) => draw.spelling(JSON.parse(dump(data)))),
+    ];
+    const leaking = [
+      customCodec(hiding),
+      customCodec((data) => dump(data, (field) => (draw.below(2) ? field.value : openForm(field)))),
+      customCodec((data) => dump(data, (field) => [openForm(field), field.value])),
+      customCodec((data) => dump(data, (field) => ({ ...openForm(field), more: 1 }))),
+      downcasting((data) => JSON.parse(dump(data))),
+    ];
+    const dbs = [...sound, ...leaking].flatMap((codec) =>
+      [true, false].map((checks) => ({ db: connect({ codec, checks }), isSound: sound.includes(codec) })),
+    );
+    const [stored, appends]: [unknown[], Promise<unknown>[]] = [[], []];
+    for (let round = 0; round < 200; round++) {
+      const field = () => new Personal(`drawn${draw.below(3)}`, draw.below(8) ? [VALUE, draw.value(2)] : null);
+      const [data, { db, isSound }] = [[draw.value(3, field), field()], draw.oneOf(dbs)];
+      const appended = db.append(placed(data, "drawn"));
+      appends.push(
+        appended.then(
+          ({ versions: [version = -1] }) => (stored[version] = data),
+          (error) => ok(!isSound && isRefusal(error), error),
+        ),
+      );
+    }
+    await Promise.all(appends);
+    ok(stored.length > 80 && stored.length < 140, `${stored.length}`);
+    const read = [];
+    for await (const { payload, data } of connect().read("drawn")) {
+      ok(!JSON.stringify(JSON.parse(`${payload}`)).includes(VALUE));
+      read.push(data);
+    }
+    deepEqual(read, stored);
+  });
+
+  it("are refused after any ordinary mistake, with checks and without", async () => {
+    const mistakes: Record<string, () => unknown> = {
+      spread: () => ({ to: { ...ann() } }),
+      "spread with the value": () => ({ to: { ...ann(), value: VALUE } }),
+      structuredClone: () => structuredClone({ to: ann() }),
+      "a clone by JSON": () => JSON.parse(JSON.stringify({ to: ann() })),
+      "a toJSON that unwraps": () => ({ toJSON: () => ({ to: ann().value }) }),
+      "a toJSON that builds the form": () => ({ toJSON: () => [openForm(ann())].map((to) => [to, to.value]) }),
+      "a getter": () => Object.defineProperty({ to: ann() }, "short", { get: () => ann().value, enumerable: true }),
+      "a toJSON that throws": () => ({ toJSON: () => JSON.parse(`${ann().value}`) }),
+      NaN: () => ({ to: new Personal("ann", Number.NaN) }),
+      "an invalid Date": () => ({ to: new Personal("ann", new Date(VALUE)) }),
+      "a function": () => ({ to: new Personal("ann", () => VALUE) }),
+      "a bigint": () => ({ to: new Personal("ann", { [VALUE]: 1n }) }),
+    };
+    for (const db of [true, false].flatMap((checks) => [
+      connect({ checks }),
+      connect({ checks, codec: codecOf({}) }),
+    ])) {
+      for (const [name, data] of Object.entries(mistakes)) await rejects(db.append(placed(data())), isRefusal, name);
+    }
+    for (const db of [connect(), connect({ codec: codecOf({}) })]) {
+      for (const to of [new Map([["home", ann()]]), new Personal("ann", { [VALUE]: new Set([1]) })]) {
+        await rejects(db.append(placed({ to })), isRefusal);
+      }
+    }
+    const by = { toJSON: () => ann().value };
+    await rejects(connect().append({ ...placed({}), metadata: { by } }), isRefusal);
+    await rejects(connect({ hooks: { metadata: () => ({ by: ann() }) } }).append(placed({})), isRefusal);
+    equal(await first(connect(), "refused"), undefined);
+    throws(() => new Personal(VALUE, "ann"), isRefusal);
+    throws(() => new Personal("ann", undefined), isRefusal);
+    for (const wrong of [secrets[0], "x".repeat(32), ["x".repeat(32)], null]) {
+      throws(() => connect({ secrets: wrong as Json }), /an array of 32 bytes each/);
+    }
+  });
+
+  it("let a downcast move a field, but read it only if it is declared plain", async () => {
+    const copying = ({ to }: Json) => [openForm(to)].map((form) => ({ to: form, copy: form.value }))[0];
+    for (const downcast of [copying, ({ to }: Json) => ({ to, initial: to.value[0] })]) {
+      await rejects(connect({ codec: downcasting(downcast), checks: false }).append(placed({ to: ann() })), isRefusal);
+    }
+    const upcasters = [({ address }: Json) => ({ to: typeof address === "string" ? openForm(ann()) : address })];
+    for (const plain of [false, true]) {
+      const writes = { version: 1, plain, downcast: ({ to }: Json) => ({ address: plain ? to.value : to }) };
+      const db = connect({ codec: codecOf({ upcasters, writes }) });
+      await db.append(placed({ to: ann() }, `downcast-${plain}`));
+      const { payload, data } = await first(db, `downcast-${plain}`);
+      deepEqual([payload.includes(VALUE), data], [plain, { to: ann() }]);
+    }
+  });
+
+  it("pass through a validator, whose errors lose their text", async () => {
+    const parse = ({ born }: Json) => ({ born: new Personal(born.subject, born.value && new Date(born.value)) });
+    const [data, db] = [{ born: new Personal("parsed", new Date(0)) }, connect({ codec: codecOf({ parse }) })];
+    await db.append([placed(data, "parsed")]);
+    deepEqual((await first(db, "parsed")).data, data);
+    await rejects(connect({ codec: codecOf({}) }).append(placed(data)), /Placed.born would be read back as another/);
+    const stripping = codecOf({ parse: ({ to }) => ({ to: { value: to.value } }) });
+    await rejects(connect({ codec: stripping }).append(placed({ to: ann() })), isRefusal);
+
+    const strict = connect({ codec: codecOf({ parse: ({ to }) => JSON.parse(to.value) }) });
+    await rejects(strict.append(placed({ to: ann() })), isRefusal);
+    await connect().append(placed({ to: ann() }, "invalid"));
+    const event = await first(strict, "invalid");
+    throws(
+      () => event.data,
+      (error) => error instanceof DecodingError && /SyntaxError/.test(`${error}`) && !/Quince/.test(printed(error)),
+    );
+  });
+
+  it("stay sealed for an upcaster without a secret, and can't be appended so", async () => {
+    await connect().append(placed({ cents: 5, to: ann() }, "sealed"));
+    const { data } = await first(connect({ secrets: [], upcasters: { Placed: [(json) => json] } }), "sealed");
+    deepEqual([data.cents, data.to.subject, data.to.isSealed], [5, "ann", true]);
+    for (const name of ["value", "isForgotten"]) throws(() => data.to[name], DecodingError);
+    await rejects(connect().append(placed(data)), isRefusal);
+    for (const upcaster of [({ to }: Json) => to.value ?? null, ({ to }: Json) => ({ ...to })]) {
+      const event = await first(connect({ secrets: [], upcasters: { Placed: [upcaster] } }), "sealed");
+      throws(() => event.data, DecodingError);
+    }
+  });
+
+  it("show in nothing that is printed, and are sealed anew in a copy of their event", async () => {
+    const db = connect();
+    const outcome = await db.decide(() => placed({ to: ann() }, "printed-1"));
+    const [event, batch] = [await first(db, "printed-1"), (await db.project("$ce-printed").next()).value];
+    const payload = codecOf({}).encode(placed(ann()));
+    for (const it of [ann(), { ...ann() }, outcome, event, batch, payload, db, given(placed(ann())).events]) {
+      ok(!printed(it).includes("Quince"), printed(it));
+    }
+    equal(JSON.stringify(event.data), '{"to":{"$personal":"ann"}}');
+    await db.append({ ...event, stream: "printed-2" });
+    const copy = await first(db, "printed-2");
+    deepEqual([copy.data, copy.metadata], [{ to: ann() }, { sealed_version: 1 }]);
+    await rejects(db.append(placed(event.payload)), isRefusal);
+  });
+
+  it("are compared by subject and value, also in tests without a server", async () => {
+    for (const other of [new Personal("bob", VALUE), new Personal("ann", "Elm Street"), new Personal("ann", null)]) {
+      notDeepEqual(ann(), other);
+    }
+    for (const history of [given(placed(ann(), "s")), givenWith(codecOf({}))(placed(ann(), "s"))]) {
+      const events = await history.when(async (view) => placed((await view.read("s"))[0]?.data));
+      deepEqual(events, [placed(ann())]);
+      await rejects(
+        history.when(() => placed({ ...ann() })),
+        isRefusal,
+      );
+    }
+  });
+
+  it("are counted across two copies of the package", async () => {
+    const other = secondCopy();
+    ok(other.Personal !== Personal);
+    const data = { to: new other.Personal("ann", VALUE) };
+    for (const [index, codec] of [undefined, other.jsonCodec({ Placed: {} })].entries()) {
+      const db = connect({ codec });
+      await db.append(placed(data, `copy-${index}`));
+      const event = await first(db, `copy-${index}`);
+      deepEqual([event.payload.includes(VALUE), event.data.to.value], [false, VALUE]);
+    }
+    const codec = customCodec(({ to }) => JSON.stringify(to.value));
+    await rejects(connect({ codec, checks: false }).append(placed(data)), isRefusal);
+  });
+
+  it("keep a state out of snapshots, even if its events are plain", async () => {
+    const warnings: string[] = [];
+    const db = connect({ logger: { warn: (text) => void warnings.push(text), error() {} } });
+    await db.append(placed(1, "state"));
+    const conversions = [{}, { dump: (state: Personal) => state.value, load: ann }];
+    for (const [schema, conversion] of conversions.entries()) {
+      const snapshots = { schema, every: 1, ...conversion };
+      await db.decide(async (view) => void (await view.fold("state", { initialState: ann, evolve: ann, snapshots })));
+      match(`${warnings[schema]}`, /with personal fields/);
+    }
+    equal(await first(db, "$ce-folded"), undefined);
+  });
+
+  it("give hooks and loggers no text of the application's errors, and callers the error itself", async () => {
+    const seen: unknown[] = [];
+    const watch = <T>(_: unknown, next: () => Promise<T>) =>
+      next().catch((error) => seen.push(error) && Promise.reject(error));
+    const log = (...all: unknown[]) => void seen.push(...all);
+    const db = connect({
+      hooks: { calling: watch as Json, handling: watch as Json },
+      logger: { warn: log, error: log },
+    });
+    const thrown = new RangeError(`no such street\n    at ${VALUE}`, { cause: VALUE });
+    await rejects(
+      db.decide(() => Promise.reject(thrown)),
+      (error) => error === thrown,
+    );
+    const errors = [thrown, VALUE, new sierradb.Park("no such street", { cause: thrown })];
+    await db.append(errors.map(() => placed(ann(), "failing")));
+    const group = { key: "failing", name: "g", maxDeliveries: 1 };
+    await db.work(group, (_, { version }) => Promise.reject(errors[version]), { follow: false });
+    equal(seen.length, 1 + 3 * errors.length);
+    match(printed(seen), /RangeError\s+at .*personal\.test\.js.*Park: no such street/s);
+    ok(!printed(seen).includes("Quince"), printed(seen));
+  });
+
+  it("fetch the keys of more subjects than a pipeline has", async () => {
+    const db = connect();
+    const data = Array.from({ length: 1001 }, (_, index) => new Personal(`many${index}`, index));
+    await db.append(placed(data, "many"));
+    await db.forget("many1000");
+    deepEqual((await first(db, "many")).data, data.with(1000, new Personal<number>("many1000", null)));
+  });
+});
