@@ -8,6 +8,7 @@ MISTAKES = {
     "P1 a null value needs a key": ("forms", " if not form.reading.is_null]", "]", "needs_no_secret_and_no_key"),
     "P1 the scanner takes a trailing comma": (
         "scanning", r'rb"%s([,\]}]|\Z)"', r'rb"%s(?:,(?=[\]}]))?([,\]}]|\Z)"', "scanner_agrees"),
+    "P1 the older path doesn't seal": ("committing", "    self._sealed(),", "    self.events,", "older_path_seals"),
     "P2 no reading is counted": (
         "personal", "tally.readings.append(Reading(self._subject, value is None))", "pass", "leave_a_value_plain"),
     "P2 a reading needs no form": ("forms", "if read - found:", "if False:", "no_personal_value_in_its_bytes"),
@@ -72,7 +73,7 @@ MISTAKES = {
     "P10 keys are read at the node": (
         "subjects", '"STATE", ', '"STATE", "CONSISTENCY", "NODE", ', "read_linearizably"),
     "P10 a handler keeps its keys": (
-        "working", "if session.secrets is not None and", "if not decision.conflicts and", "fresh_keys"),
+        "working", "if session.secrets is not None and", "if not decision.conflicts and", "second_call_doesn"),
     "P10 a second try keeps its keys": ("decision", "open_events(self.session, kept,", "open_events(self.session, [],",
                                         "second_try"),
     "P11 a repeat is refused as forgotten": (

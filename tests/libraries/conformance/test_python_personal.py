@@ -18,7 +18,7 @@ import pydantic
 import pytest
 import sierradb.msgspec
 from personal import SECRET, VALUE, PersonalStore, Place
-from sierradb import Client, Codec, DecodingError, Event, NewEvent, Personal, Snapshots
+from sierradb import Client, Codec, DecodingError, Event, Group, NewEvent, Personal, Snapshots
 from sierradb.testing import given
 
 T = TypeVar("T")
@@ -126,6 +126,16 @@ def test_a_store_gives_typed_values_back_until_their_subject_is_forgotten(client
     assert codec.decode(next(client.read(place.stream))) == dataclasses.replace(placed, to=Personal(place.ann, None))
 
 
+def test_the_older_path_seals_as_ecommit_does(client: Client, place: Place) -> None:
+    event = NewEvent(place.stream, "Named", {"name": Personal(place.ann, VALUE)})
+    with Client(*place.store.urls(), secrets=[SECRET]) as older:
+        older._session.note_lack("commits")
+        assert older.append(event, key="once") == client.append(event, key="once") == [0]
+        older.decide(lambda view: event)
+    assert [one.data for one in client.read(place.stream)] == [event.payload] * 2
+    assert not any(VALUE.encode() in payload for payload in place.payloads())
+
+
 def test_a_sealed_field_passes_upcasters_but_can_t_be_read_or_appended(client: Client, place: Place) -> None:
     client.append(NewEvent(place.stream, "Named", {"old": Personal(place.ann, VALUE)}))
     codec = Codec(Named)
@@ -157,6 +167,21 @@ def test_a_second_try_doesn_t_keep_the_keys_of_the_first(client: Client, place: 
         return NewEvent(place.stream, "Decided")
 
     client.decide(function)
+    assert seen == [VALUE, None]
+
+
+def test_a_handler_s_second_call_doesn_t_keep_the_keys_of_the_first(client: Client, place: Place) -> None:
+    client.append(NewEvent(place.stream, "Named", Personal(place.ann, VALUE)))
+    seen = []
+
+    def handler(view: Any, event: Event) -> NewEvent:
+        seen.append(event.data.value)
+        if not view.read(place.other_stream):
+            client.forget(place.ann)
+            client.append(NewEvent(place.other_stream, "Rival"))
+        return NewEvent(place.other_stream, "Handled")
+
+    client.work(Group(place.stream, "greeter"), handler, follow=False)
     assert seen == [VALUE, None]
 
 
