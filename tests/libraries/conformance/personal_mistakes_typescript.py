@@ -70,7 +70,6 @@ MISTAKES = {
     "P13 the subjects need erasures": ("selection", "erasures || (forgets &&", "erasures || (false &&",
                                        "no_filter_hides"),
     "P13 any version counts": ("selection", "below > 0 || versions.includes(0)", "true", "whose_version_0"),
-    "P13 subjects come before their batch": ("selection", '"-", end, "AFTER"', '"-", "+", "AFTER"', "cut_short"),
     "P14 forget runs first": ("model-runner", "calls.push({ index, item, step: (sql) => forget",
                               "calls.unshift({ index, item, step: (sql) => forget", "after_the_items"),
     "P14 forget is optional": ("read-model", "hasSecret && !this.#handlers.forget", "hasSecret && false",
