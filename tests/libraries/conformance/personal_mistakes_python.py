@@ -88,14 +88,14 @@ MISTAKES = {
     "P13 any version forgets": ("projecting", " and 0 in erasure.versions", "", "version_0_is_erased"),
     "P14 forget runs first": ("model_source", "items += yield", "items[:0] = yield", "after_the_items and embedded"),
     "P14 forget is optional": (
-        "read_models", "if self._source.session.secrets and", "if False and", "if_and_only_if and embedded"),
+        "read_models", "if self._source.session.secrets and", "if False and", "if_and_only_if"),
     "P14 an instance without forget goes on": (
         "model_instance", "row.forgets and not self._forgets", "False", "applies_nothing and embedded"),
     "P14 a status ignores subjects": (
-        "model_watching", "count, forgets=bool(row.forgets)", "count, forgets=False", "another_process and embedded"),
+        "model_watching", "count, forgets=bool(row.forgets)", "count, forgets=False", "status_without_secrets"),
     "P15 a log has the message": ("discretion", "    if is_discreet:\n", "    if False:\n", "reaches_no_log"),
     "P15 a reason has the message": ("consumer", "=self._session.is_discreet", "=False", "reaches_no_log"),
-    "P15 a span has the message": ("opentelemetry", "if is_private(error):", "if False:", "reaches_no_log"),
+    "P15 a span has the message": ("opentelemetry", "if is_private(error):", "if False:", "only_without_a_secret"),
     "P18 each projection reads deletions": (
         "projecting", "forgets = session.secrets is not None", "forgets = True", "what_it_always_has"),
 }

@@ -4,22 +4,31 @@
 
 import copy
 import dataclasses
+import functools
 import json
 import pickle
+import sqlite3
 import sys
+import threading
 import traceback
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import date
+from pathlib import Path
 from typing import Annotated, Any, Generic, TypedDict, TypeVar
 
 import msgspec
 import pydantic
 import pytest
 import sierradb.msgspec
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from personal import SECRET, VALUE, PersonalStore, Place
 from sierradb import Client, Codec, DecodingError, Event, Group, NewEvent, Personal, Snapshots
+from sierradb.opentelemetry import TracingHooks
 from sierradb.testing import given
+from support.timing import DEADLINE_S
 
 T = TypeVar("T")
 MARKED = {"sealed_version": 1}
@@ -183,6 +192,35 @@ def test_a_handler_s_second_call_doesn_t_keep_the_keys_of_the_first(client: Clie
 
     client.work(Group(place.stream, "greeter"), handler, follow=False)
     assert seen == [VALUE, None]
+
+
+@pytest.mark.parametrize("secrets", [[SECRET], []])
+def test_a_span_has_an_exception_s_message_only_without_a_secret(store: PersonalStore, secrets: list[bytes]) -> None:
+    def fail(_: object) -> None:
+        raise RuntimeError(VALUE)
+
+    provider, exporter = TracerProvider(), InMemorySpanExporter()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    with Client(*store.urls(), secrets=secrets, hooks=TracingHooks(provider)) as db, pytest.raises(RuntimeError):
+        db.decide(fail)
+    [span] = exporter.get_finished_spans()
+    assert "in fail" in span.events[0].attributes["exception.stacktrace"]
+    assert (VALUE in span.to_json()) == (not secrets)
+
+
+def test_a_status_without_secrets_counts_a_forgotten_subject(client: Client, place: Place, tmp_path: Path) -> None:
+    connect, stop = functools.partial(sqlite3.connect, tmp_path / "model.db"), threading.Event()
+    handlers = dict.fromkeys(("setup", "apply", "erase", "forget"), lambda *_: None)
+    model = client.read_model("m", connect, key=place.key, **handlers)
+    ended = model.start(stop=stop)
+    model.wait_for(client.append(NewEvent(place.stream, "Named", Personal(place.ann, VALUE))), DEADLINE_S)
+    stop.set()
+    ended.result(DEADLINE_S)
+    with Client(*place.store.urls()) as other:
+        watched = other.read_model("m", connect, key=place.key, stall=1e6)
+        assert watched.status().state == "current"
+        other.forget(place.ann)
+        assert watched.status().state == "behind"
 
 
 class Contact(TypedDict):
