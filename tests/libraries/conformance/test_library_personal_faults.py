@@ -49,6 +49,18 @@ def operate(store, *words, **options):
     return done
 
 
+def catch_up(store):
+    """The command line reads what the first node has. A linearizable read there waits until that is everything."""
+    assert store.admin("ESCAN", "$all", "-", "+", "COUNT", 1000)["events"]
+
+
+def back_up(store, folder):
+    catch_up(store)
+    folder.mkdir()
+    operate(store, "backup", folder)
+    return next(folder.glob("2*"))
+
+
 def random_text():
     return base64.b64encode(os.urandom(36)).decode()
 
@@ -104,9 +116,7 @@ class TestWithAnArchive:
 
         assert db.wait_until_gone(db.forget(place.ann), timeout=DEADLINE_S)
         model.wait_for()
-        (tmp_path / "backups").mkdir()
-        operate(store, "backup", tmp_path / "backups")
-        for folder in *folders, tmp_path / "backups":
+        for folder in *folders, back_up(store, tmp_path / "backups"):
             assert [has(folder, text) for text in (wrapped, address, kept, plain, str(CENTS))] == \
                 [False, False, True, True, True], folder
             assert not any(half in content for content in contents(folder) for half in (key[:32], key[32:], SECRET))
@@ -208,15 +218,15 @@ def test_the_same_subjects_stay_forgotten(connect, orders, embedded, store, plac
     if change == "split":
         operate(store, "cluster", "buckets", 8)
     elif change == "copy":
+        catch_up(store)
         lines = export(store.nodes[0])
         replace_store(store)
         store.start()
         operate(store, "append", lines=lines)
     else:
-        (tmp_path / "backups").mkdir()
-        operate(store, "backup", tmp_path / "backups")
+        backup = back_up(store, tmp_path / "backups")
         replace_store(store)
-        store.restore(next((tmp_path / "backups").glob("2*")))
+        store.restore(backup)
     db, wanted = connect(secrets=[SECRET]), [None, VALUE, VALUE] * 4
     assert values(db.read(place.stream)) == wanted
     for subject in subjects[0], place.ann:
@@ -236,11 +246,10 @@ def test_an_older_backup_has_the_key_until_forget_is_repeated(connect, store, pl
     """(Scenario P17.)"""
     db = connect(secrets=[SECRET])
     db.append(place.order(place.ann))
-    (tmp_path / "backups").mkdir()
-    operate(store, "backup", tmp_path / "backups")
+    backup = back_up(store, tmp_path / "backups")
     db.forget(place.ann)
     replace_store(store)
-    store.restore(next((tmp_path / "backups").glob("2*")))
+    store.restore(backup)
     assert values(db.read(place.stream)) == [VALUE]
     db.forget(place.ann)
     assert values(db.read(place.stream)) == [None]

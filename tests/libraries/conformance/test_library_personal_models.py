@@ -28,6 +28,7 @@ FILTERS = {
     "type's key": {"key": "$et-{0}Placed"},
     "tag's key": {"key": "$tag-{0}red", "types": ["{0}Placed"], "match": ["{1}-?"]},
 }
+QUICK_FILTERS = "types", "patterns", "type's key"
 
 
 @pytest.fixture
@@ -35,7 +36,7 @@ def store(personal_store):
     return personal_store
 
 
-@pytest.fixture(params=FILTERS)
+@pytest.fixture(params=[pytest.param(kind, marks=[slow] * (kind not in QUICK_FILTERS)) for kind in FILTERS])
 def source(request, place):
     def filled(text):
         return text.format(place.name, place.category)
