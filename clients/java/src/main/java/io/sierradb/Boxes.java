@@ -19,12 +19,17 @@ final class Boxes {
   static final int KEY_BYTES = 32;
   static final int NONCE_BYTES = 12;
   private static final int TAG_BYTES = 16;
+  private static final String ALGORITHM = "AES/GCM/NoPadding";
 
-  private Boxes() {}
+  // Getting a Cipher takes longer than opening a box, so the boxes of one page share one.
+  private Cipher opening;
 
+  /** Each box gets a new Cipher, since one refuses to encrypt with the same nonce twice. */
   static String seal(byte[] key, String subject, byte[] nonce, byte[] text) {
     try {
-      byte[] sealed = cipherOf(Cipher.ENCRYPT_MODE, key, subject, nonce).doFinal(text);
+      var cipher = Cipher.getInstance(ALGORITHM);
+      init(cipher, Cipher.ENCRYPT_MODE, key, subject, nonce);
+      byte[] sealed = cipher.doFinal(text);
       var box = ByteBuffer.allocate(NONCE_BYTES + sealed.length).put(nonce, 0, NONCE_BYTES);
       return Base64.getEncoder().encodeToString(box.put(sealed).array());
     } catch (GeneralSecurityException e) {
@@ -33,14 +38,15 @@ final class Boxes {
   }
 
   /** Returns nothing if the box is malformed, was changed, or is of another key or subject. */
-  static Optional<byte[]> open(byte[] key, String subject, String box) {
+  synchronized Optional<byte[]> open(byte[] key, String subject, String box) {
     byte[] bytes = decode(box);
     if (bytes.length < NONCE_BYTES + TAG_BYTES) {
       return Optional.empty();
     }
     try {
-      Cipher cipher = cipherOf(Cipher.DECRYPT_MODE, key, subject, bytes);
-      return Optional.of(cipher.doFinal(bytes, NONCE_BYTES, bytes.length - NONCE_BYTES));
+      opening = opening == null ? Cipher.getInstance(ALGORITHM) : opening;
+      init(opening, Cipher.DECRYPT_MODE, key, subject, bytes);
+      return Optional.of(opening.doFinal(bytes, NONCE_BYTES, bytes.length - NONCE_BYTES));
     } catch (AEADBadTagException e) {
       return Optional.empty();
     } catch (GeneralSecurityException e) {
@@ -58,15 +64,12 @@ final class Boxes {
     }
   }
 
-  /** Each box gets a new Cipher, since one refuses to encrypt with the same nonce twice. */
-  private static Cipher cipherOf(int mode, byte[] key, String subject, byte[] nonce)
+  private static void init(Cipher cipher, int mode, byte[] key, String subject, byte[] nonce)
       throws GeneralSecurityException {
-    var cipher = Cipher.getInstance("AES/GCM/NoPadding");
     cipher.init(
         mode,
         new SecretKeySpec(key, 0, KEY_BYTES, "AES"),
         new GCMParameterSpec(TAG_BYTES * Byte.SIZE, nonce, 0, NONCE_BYTES));
     cipher.updateAAD(subject.getBytes(UTF_8));
-    return cipher;
   }
 }

@@ -79,8 +79,9 @@ public final class Event<E> implements Batch.Item<E> {
     if (isSnapshot() && !codec.mayDecodeAs(type(), Payload.class)) {
       return Optional.empty(); // the application may have a type of that name
     }
-    if (isSealed()) {
-      return codec.mayDecodeAs(type(), Object.class) ? decodeSealed() : Optional.empty();
+    String sealed = metadata().sealedVersion().orElse(null);
+    if (sealed != null) {
+      return codec.mayDecodeAs(type(), Object.class) ? decodeSealed(sealed) : Optional.empty();
     }
     try {
       Payload payload = payload();
@@ -171,9 +172,9 @@ public final class Event<E> implements Batch.Item<E> {
   }
 
   /** A codec's exception may quote a personal value, so only its class is passed on. */
-  private Optional<E> decodeSealed() {
+  private Optional<E> decodeSealed(String sealedVersion) {
     try {
-      if (!metadata().sealedVersion().equals(Optional.of(Metadata.SEALED_VERSION))) {
+      if (!sealedVersion.equals(Metadata.SEALED_VERSION)) {
         throw new Refusal("it has an unknown sealed_version: upgrade this reader");
       }
       return Forms.OF_SEALED_EVENT.with(true, () -> codec.decode(opener.open(payload())));

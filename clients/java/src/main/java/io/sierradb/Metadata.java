@@ -50,6 +50,7 @@ public final class Metadata {
 
   private static final String SEALED = "sealed_version";
   private static final byte[][] SEALED_NAME = {SEALED.getBytes(UTF_8)};
+  private static final byte[][] SCHEMA_NAME = {"schema_version".getBytes(UTF_8)};
   private static final JsonSerializer<Object> NO_PERSONAL =
       (field, type, context) -> {
         throw personalRefusal();
@@ -115,6 +116,9 @@ public final class Metadata {
 
   /** Returns the stated schema version: 1 if there is none, and 0 if it isn't a number. */
   int schemaVersion() {
+    if (!JsonScanner.mayHaveName(bytes, SCHEMA_NAME)) {
+      return 1;
+    }
     return asMap().getOrDefault("schema_version", 1) instanceof Number number
         ? number.intValue()
         : 0;

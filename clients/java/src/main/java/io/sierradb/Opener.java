@@ -3,6 +3,7 @@ package io.sierradb;
 import io.sierradb.internal.Forms;
 import io.sierradb.internal.Forms.Form;
 import io.sierradb.internal.Refusal;
+import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
@@ -15,17 +16,25 @@ import java.util.function.Consumer;
  */
 final class Opener {
   /** Serves the events of a test's history, and those whose data the library doesn't need. */
-  static final Opener NONE = new Opener(null, Map.of(), text -> {});
+  static final Opener NONE = new Opener(null, Map.of(), Map.of(), text -> {});
 
   private final boolean hasSecrets;
   private final boolean leavesSealed;
   private final Map<String, SubjectKey> keys;
+  // The forms that were found to fetch the keys, by the identity of their payload's bytes.
+  private final Map<byte[], Forms> scans;
   private final Consumer<String> warn;
+  private final Boxes cipher = new Boxes();
 
-  private Opener(List<byte[]> secrets, Map<String, SubjectKey> keys, Consumer<String> warn) {
+  private Opener(
+      List<byte[]> secrets,
+      Map<String, SubjectKey> keys,
+      Map<byte[], Forms> scans,
+      Consumer<String> warn) {
     hasSecrets = secrets != null;
     leavesSealed = hasSecrets && secrets.isEmpty();
     this.keys = keys;
+    this.scans = scans;
     this.warn = warn;
   }
 
@@ -45,15 +54,17 @@ final class Opener {
       SubjectKeys store, List<? extends Batch.Item<?>> page, long deadline) {
     Session session = store.session();
     var subjects = new LinkedHashSet<String>();
+    var scans = new HashMap<byte[], Forms>();
     if (session.hasSecret()) {
       for (var item : page) {
         if (item instanceof Event<?> event && event.isSealed()) {
-          boxesIn(Forms.in(event.storedBytes())).forEach(form -> subjects.add(form.subject()));
+          Forms found = scans.computeIfAbsent(event.storedBytes(), Forms::in);
+          boxesIn(found).forEach(form -> subjects.add(form.subject()));
         }
       }
     }
     Map<String, SubjectKey> keys = subjects.isEmpty() ? Map.of() : store.fetch(subjects, deadline);
-    var opener = new Opener(session.secrets, keys, session::warnOnce);
+    var opener = new Opener(session.secrets, keys, scans, session::warnOnce);
     for (var item : page) {
       if (item instanceof Event<?> event) {
         event.opener = opener;
@@ -63,7 +74,8 @@ final class Opener {
 
   /** Returns the payload of an event that has {@code sealed_version}, as its codec gets it. */
   Payload open(Payload stored) {
-    Forms found = Forms.in(stored.bytes());
+    Forms found = scans.get(stored.bytes());
+    found = found == null ? Forms.in(stored.bytes()) : found;
     if (found.hasStrayName() || found.hasNested()) {
       throw new Refusal("one of its personal fields is malformed");
     }
@@ -80,7 +92,7 @@ final class Opener {
         Forms.replace(
             stored.bytes(),
             boxes,
-            form -> Forms.open(form.subject(), keys.get(form.subject()).open(form.box())));
+            form -> Forms.open(form.subject(), keys.get(form.subject()).open(cipher, form.box())));
     return new Payload(stored.type(), stored.schemaVersion(), open);
   }
 

@@ -37,7 +37,7 @@ final class SubjectKey {
     this.subject = subject;
     this.state = state;
     this.bytes = bytes;
-    this.problem = "the key in " + PREFIX + subject + " " + problem;
+    this.problem = problem;
   }
 
   static SubjectKey usable(String subject, byte[] bytes) {
@@ -59,7 +59,7 @@ final class SubjectKey {
    */
   String seal(String request, int number, byte[] json) {
     if (state != State.USABLE) {
-      throw state == State.FORGOTTEN ? new ForgottenException(subject) : unusable(subject, problem);
+      throw state == State.FORGOTTEN ? new ForgottenException(subject) : unusable(subject, why());
     }
     byte[] padded = Arrays.copyOf(json, json.length + Math.floorMod(-json.length, PADDING_BYTES));
     Arrays.fill(padded, json.length, padded.length, (byte) ' ');
@@ -67,14 +67,14 @@ final class SubjectKey {
   }
 
   /** Returns a field's JSON. */
-  byte[] open(String box) {
+  byte[] open(Boxes boxes, String box) {
     if (state == State.FORGOTTEN) {
       return "null".getBytes(UTF_8);
     }
     if (state != State.USABLE) {
-      throw new Refusal(problem);
+      throw new Refusal(why());
     }
-    byte[] padded = Boxes.open(bytes, subject, box).orElseThrow(() -> new Refusal(problem));
+    byte[] padded = boxes.open(bytes, subject, box).orElseThrow(() -> new Refusal(why()));
     int end = padded.length;
     while (end > 0 && padded[end - 1] == ' ') {
       end--;
@@ -84,6 +84,10 @@ final class SubjectKey {
       throw new Refusal("a field of " + subject + " is corrupt: its box has no JSON value");
     }
     return json;
+  }
+
+  private String why() {
+    return "the key in " + PREFIX + subject + " " + problem;
   }
 
   private byte[] nonceOf(String request, int number, byte[] padded) {

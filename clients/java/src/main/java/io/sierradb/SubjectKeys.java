@@ -40,8 +40,9 @@ record SubjectKeys(Session session, BooleanSupplier isStopped) {
             subject -> read(subject).tolerating(refusal -> refusal.code().equals("NOPERM")),
             deadline);
     var keys = new HashMap<String, SubjectKey>();
+    var boxes = new Boxes();
     for (int at = 0; at < asked.size(); at++) {
-      keys.put(asked.get(at), keyOf(asked.get(at), replies.get(at)));
+      keys.put(asked.get(at), keyOf(asked.get(at), replies.get(at), boxes));
     }
     return keys;
   }
@@ -108,7 +109,7 @@ record SubjectKeys(Session session, BooleanSupplier isStopped) {
     return state.get("events").size() == 0 && state.get("start").text().equals("whole");
   }
 
-  private SubjectKey keyOf(String subject, Object reply) {
+  private SubjectKey keyOf(String subject, Object reply, Boxes boxes) {
     if (reply instanceof RefusedException) {
       return SubjectKey.lacking(subject, State.UNUSABLE, "gets NOPERM: the user needs ~sealkey-*");
     }
@@ -132,13 +133,13 @@ record SubjectKeys(Session session, BooleanSupplier isStopped) {
     return members
         .filter(all -> isMade && all.size() == 1 && all.get(0).name().equals("key"))
         .flatMap(all -> all.get(0).text(payload))
-        .map(box -> unwrap(subject, box))
+        .map(box -> unwrap(boxes, subject, box))
         .orElseGet(() -> SubjectKey.lacking(subject, State.UNUSABLE, "is malformed"));
   }
 
-  private SubjectKey unwrap(String subject, String box) {
+  private SubjectKey unwrap(Boxes boxes, String subject, String box) {
     for (byte[] secret : session.secrets) {
-      Optional<byte[]> key = Boxes.open(secret, subject, box);
+      Optional<byte[]> key = boxes.open(secret, subject, box);
       if (key.isPresent() && key.get().length == SubjectKey.BYTES) {
         return SubjectKey.usable(subject, key.get());
       }

@@ -227,6 +227,7 @@ final class SealingTest {
     }
     var binary = JsonCodec.of(Shop.class, mapper2(256)).unchecked();
     assertThrows(IllegalArgumentException.class, () -> seal(binary, placed()));
+    assertThrows(IllegalArgumentException.class, () -> binary.encode(placed()));
   }
 
   @Test
@@ -262,7 +263,7 @@ final class SealingTest {
         Forms.replace(
             bytes,
             Forms.in(bytes).all().stream().filter(Forms.Form::isSealed).toList(),
-            form -> Forms.open(form.subject(), KEY.open(form.box())));
+            form -> Forms.open(form.subject(), KEY.open(new Boxes(), form.box())));
     var payload = new Payload(like.getClass().getSimpleName(), open);
     return Forms.OF_SEALED_EVENT.with(true, () -> codec.decode(payload)).orElseThrow();
   }

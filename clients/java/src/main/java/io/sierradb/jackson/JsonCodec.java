@@ -214,12 +214,15 @@ public final class JsonCodec<E> implements Codec<E> {
   /** Returns the bytes of the written version. The client counts the readings that made them. */
   private byte[] write(RoundTrip trip, Schema<E> schema, E event) {
     byte[] newest = trip.write(schema.writtenType(), event);
-    if (schema.downcaster() == null) {
-      trip.readings.passOn();
-      return newest;
+    // The client's count misses an application's own call of encode, and a downcaster's input.
+    if (!trip.readings.isEmpty() || schema.downcaster() != null) {
+      trip.readings.match(schema.writtenType(), newest);
     }
-    trip.readings.match(schema.writtenType(), newest);
-    return schema.downcaster().apply(newest);
+    if (schema.downcaster() != null) {
+      return schema.downcaster().apply(newest);
+    }
+    trip.readings.passOn();
+    return newest;
   }
 
   /** Each of the forms must become a Personal, unless the class drops its field. */

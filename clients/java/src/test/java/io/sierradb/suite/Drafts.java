@@ -16,7 +16,6 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.Set;
 import java.util.WeakHashMap;
 import java.util.function.Function;
 import java.util.function.UnaryOperator;
@@ -88,8 +87,7 @@ final class Drafts implements Codec<Payload> {
 
   private byte[] bytesOf(Object data, String encoding) {
     return switch (encoding) {
-      case "json" ->
-          (isOrder(data) ? ORDERS.encode(orderOf(data)) : ANY.encode(new Any(data))).bytes();
+      case "json" -> ANY.encode(new Any(data)).bytes();
       case "escaped" ->
           textOf(data, Drafts::formOf)
               .replace("\"$personal\"", "\"\\u0024personal\"")
@@ -120,12 +118,6 @@ final class Drafts implements Codec<Payload> {
       fields.put(target, ((Personal<?>) fields.get("to")).value());
       return fields;
     };
-  }
-
-  private static boolean isOrder(Object data) {
-    return data instanceof Map<?, ?> fields
-        && fields.keySet().equals(Set.of("cents", "to"))
-        && fields.get("to") instanceof Personal;
   }
 
   private static Order orderOf(Object data) {

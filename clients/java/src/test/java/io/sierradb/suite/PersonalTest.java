@@ -16,6 +16,8 @@ import io.sierradb.DecodingException;
 import io.sierradb.Event;
 import io.sierradb.Fixture;
 import io.sierradb.Fold;
+import io.sierradb.Group;
+import io.sierradb.Handler;
 import io.sierradb.Metadata;
 import io.sierradb.NewEvent;
 import io.sierradb.Personal;
@@ -23,6 +25,7 @@ import io.sierradb.jackson.JacksonCodec;
 import io.sierradb.jackson.JsonCodec;
 import io.sierradb.testing.SierraExtension;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
@@ -230,6 +233,24 @@ final class PersonalTest {
         };
     var forger = db.withCodec(codec.unchecked().writing(Placed.class, 1, forging));
     assertQuiet(IllegalArgumentException.class, () -> forger.append(NewEvent.of(stream, placed)));
+  }
+
+  @Test
+  void aHandlerThatIsCalledAgainGetsFreshKeys() {
+    db.append(NewEvent.of(stream, placed));
+    var plain = NewEvent.of("other-" + subject, new Placed(1, null));
+    var seen = new ArrayList<Boolean>();
+    Handler<Placed> handler =
+        (view, event) -> {
+          seen.add(event.data().orElseThrow().to.isForgotten());
+          if (view.read(plain.stream()).isEmpty()) {
+            db.forget(subject);
+            db.append(plain); // makes this call's commit conflict
+          }
+          return List.of(plain);
+        };
+    db.worker(new Group(stream, "g"), handler).follow(false).run();
+    assertEquals(List.of(false, true), seen);
   }
 
   @Test
