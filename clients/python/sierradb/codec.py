@@ -22,7 +22,7 @@ from .errors import DecodingError, MisuseError
 from .forms import MARK, captured, check_count, forms_in, may_have_forms, parsed, to_bytes
 from .keys import has_snapshots
 from .losses import find_loss
-from .marks import check_marks, personal_fields
+from .marks import check_marks, check_no_forms, personal_fields
 from .model import Event, NewEvent
 from .opening import PLAIN_WARNING
 from .personal import Tally
@@ -201,7 +201,10 @@ class Codec(Generic[E]):
             if personal_fields(type(value)):
                 error.add_note(DUMP_ADVICE)
             raise
-        return captured(plain, tally) if tally.readings else plain
+        if not tally.readings:
+            return plain
+        check_no_forms(value)
+        return captured(plain, tally)
 
     def _downcast(self, schema: Schema, downcast: Upcaster, plain: Any) -> Any:
         """Calls the downcast. A single reading could already copy a value, so only `plain=True` allows any."""

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from .errors import MisuseError
-from .personal import Personal
+from .personal import OPEN, Personal, peek
 
 # From Python 3.14 on, reading an annotation evaluates it. The format FORWARDREF then tolerates unknown names.
 UNEVALUATED: dict[str, Any] = {"format": 3} if sys.version_info >= (3, 14) else {}
@@ -23,6 +23,28 @@ def check_marks(value: object) -> None:
     """Raises unless each field of this object that is annotated as Personal, at any depth, has one or None."""
     for name, kind in personal_fields(type(value)).items():
         check_field(kind, getattr(value, name, None), f"{type(value).__name__}.{name}")
+
+
+def check_no_forms(value: object) -> None:
+    """Refuses input with an open form, which could stand in for a value of that subject that a `dump` has unwrapped."""
+    seen: dict[int, object] = {}
+    parts = [value]
+    while parts:
+        part = parts.pop()
+        if isinstance(part, str | bytes) or id(part) in seen:
+            continue
+        seen[id(part)] = part
+        if isinstance(part, Personal):
+            parts.append(None if part.is_sealed else peek(part))
+        elif isinstance(part, Mapping):
+            if any(name == OPEN for name in part):
+                raise MisuseError(f"the name {OPEN} is reserved for personal fields: store such input as a string")
+            parts += part.values()
+        elif isinstance(part, list | tuple):
+            parts += part
+        else:
+            names = getattr(part, "__struct_fields__", None) or getattr(part, "__dataclass_fields__", None)
+            parts += (getattr(part, name, None) for name in names or getattr(type(part), "model_fields", ()))
 
 
 def check_field(kind: Any, value: Any, path: str) -> None:

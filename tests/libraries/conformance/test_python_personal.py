@@ -273,6 +273,12 @@ def test_nothing_else_serialises_or_quotes_a_value(action: Callable[[], object])
     refusal_of(action, Exception)
 
 
+def test_input_with_a_form_of_the_same_subject_can_t_stand_in_for_an_unwrapped_value() -> None:
+    made = dataclasses.make_dataclass("Made", [("name", Personal[str]), ("notes", list[Any])])
+    codec = Codec(made, dump=lambda one: {"name": one.name.value, "notes": one.notes}, reads_back=False)
+    assert "reserved" in refusal_of(lambda: codec.encode("s", made(NAME, [{"$personal": "c1", "value": "forged"}])))
+
+
 def test_no_hook_of_pydantic_can_copy_a_value() -> None:
     class Computed(pydantic.BaseModel):
         name: Personal[str]
@@ -340,7 +346,8 @@ def test_upcasters_see_open_forms_and_can_make_a_field_personal() -> None:
 def test_a_field_takes_only_what_its_annotation_says(caplog: pytest.LogCaptureFixture) -> None:
     codec = Codec(Named)
     for plain in VALUE, {"$sealed": "c1:AAAA"}:
-        assert "in Named.name" in refusal_of(lambda: codec.decode(stored("Named", {"name": plain})), DecodingError)  # noqa: B023
+        decode = functools.partial(codec.decode, stored("Named", {"name": plain}))
+        assert "in Named.name" in refusal_of(decode, DecodingError)
     for kind in str, str | int, dict[str, Any], list[str], Address:
         other = Codec(dataclasses.make_dataclass("Named", [("name", kind)]))
         event = Event.of(codec.encode("s", Named(NAME)))
