@@ -141,9 +141,10 @@ def test_a_reserved_name_in_bytes_is_refused(watched, lossy, place, payload):
     assert_refused(watched.append, NewEvent(place.stream, "Placed", payload), proxy=lossy[0])
 
 
-def test_an_injected_form_can_t_stand_in_for_a_value_that_has_leaked(watched, lossy, place):
-    """The event has one reading and one open form, but they are of different subjects. (Scenario P3.)"""
-    data = order_of(place.ann) | {"note": {"$personal": place.bob, "value": "x"}}
+@pytest.mark.parametrize("whose", ["bob", "ann"])
+def test_an_injected_form_can_t_stand_in_for_a_value_that_has_leaked(watched, lossy, place, whose):
+    """The event has one reading and one open form, which may even be of the same subject. (Scenario P3.)"""
+    data = order_of(place.ann) | {"note": {"$personal": getattr(place, whose), "value": "x"}}
     assert_refused(watched.append, Draft(place.stream, "Placed", data, encoding="unwrapped"), proxy=lossy[0])
 
 
