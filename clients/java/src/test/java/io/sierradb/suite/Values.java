@@ -128,6 +128,9 @@ final class Values {
   static List<Object> spanOf(SpanData span) {
     var attributes = new LinkedHashMap<String, Object>();
     span.getAttributes().forEach((key, value) -> attributes.put(key.getKey(), value));
+    for (var event : span.getEvents()) { // such as a recorded exception
+      event.getAttributes().forEach((key, value) -> attributes.put(key.getKey(), value));
+    }
     return Arrays.asList(
         span.getName(),
         span.getKind().name(),
