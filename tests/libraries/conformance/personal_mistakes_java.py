@@ -8,8 +8,7 @@ MISTAKES = {
     "P1 only one order of members": ("internal/Forms", "1 - members.indexOf(mark)", "1", "each_spelling"),
     "P2 readings aren't counted": ("internal/Readings", "!sorted(written).equals(sorted(noted))", "false", "plain_is"),
     "P2 any downcast may unwrap": ("jackson/JsonCodec", "if (!isPlain)", "if (false)", "plain_is"),
-    "P3 only the number of readings counts": (
-        "internal/Readings", "!sorted(written).equals(sorted(noted))", "written.size() != noted.size()", "stand_in"),
+    "P3 an injected form stands in": ("internal/Readings", "noted.size() != forForms", "false", "stand_in"),
     "P3 a stray name passes": ("internal/Readings", "found.hasStrayName() ||", "", "reserved_name"),
     "P3 an escaped name isn't scanned": ("internal/JsonScanner", "&& isAsciiEscape(json, at)", "&& false", "in_bytes"),
     "P3 a field within another": ("internal/Readings", "found.hasNested()", "false", "within_another"),

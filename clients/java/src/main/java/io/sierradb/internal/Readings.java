@@ -21,6 +21,7 @@ public final class Readings {
 
   private final List<Reading> noted = new ArrayList<>();
   private final List<String> printed = new ArrayList<>();
+  private int forForms;
 
   public static boolean isCounting() {
     return CURRENT.get() != null;
@@ -38,6 +39,21 @@ public final class Readings {
     Readings current = CURRENT.get();
     if (current != null) {
       current.printed.add(text);
+    }
+  }
+
+  /** Notes that the library's own serialiser makes a reading, to write its open form. */
+  public static void noteForm() {
+    Readings current = CURRENT.get();
+    if (current != null) {
+      current.forForms++;
+    }
+  }
+
+  /** Refuses any other reading, for which a form from a user's input could stand in. */
+  public void refuseForeign(String type) {
+    if (noted.size() != forForms) {
+      throw new Refusal(type + " reads a personal value while it is written: return the Personal");
     }
   }
 

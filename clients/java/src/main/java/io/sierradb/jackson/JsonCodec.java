@@ -214,6 +214,7 @@ public final class JsonCodec<E> implements Codec<E> {
   /** Returns the bytes of the written version. The client counts the readings that made them. */
   private byte[] write(RoundTrip trip, Schema<E> schema, E event) {
     byte[] newest = trip.write(schema.writtenType(), event);
+    trip.readings.refuseForeign(schema.writtenType());
     // The client's count misses an application's own call of encode, and a downcaster's input.
     if (!trip.readings.isEmpty() || schema.downcaster() != null) {
       trip.readings.match(schema.writtenType(), newest);

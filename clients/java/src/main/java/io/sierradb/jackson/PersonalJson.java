@@ -2,6 +2,7 @@ package io.sierradb.jackson;
 
 import io.sierradb.Personal;
 import io.sierradb.internal.Forms;
+import io.sierradb.internal.Readings;
 import io.sierradb.internal.Refusal;
 import io.sierradb.internal.Scoped;
 import java.util.ArrayList;
@@ -68,6 +69,7 @@ final class PersonalJson {
 
   /** Returns the value that a serialiser writes. */
   static Object valueOf(Personal<?> field) {
+    Readings.noteForm();
     return field.isSealed() && isInReview() ? null : field.value();
   }
 

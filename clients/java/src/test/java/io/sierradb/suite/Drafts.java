@@ -31,8 +31,16 @@ final class Drafts implements Codec<Payload> {
 
   record Any(@JsonValue Object data) {}
 
+  record Unwrapping(Object data) {
+    @JsonValue
+    Object dump() {
+      return unmarked(data, Personal::value);
+    }
+  }
+
   private static final JsonCodec<Any> ANY = JsonCodec.of(Any.class).unchecked();
   private static final JsonCodec<Order> ORDERS = JsonCodec.of(Order.class);
+  private static final JsonCodec<Unwrapping> DUMPS = JsonCodec.of(Unwrapping.class).unchecked();
   // A draft is known by its own empty array.
   private static final Map<byte[], Function<Drafts, byte[]>> ENCODERS =
       Collections.synchronizedMap(new WeakHashMap<>());
@@ -98,8 +106,8 @@ final class Drafts implements Codec<Payload> {
       case "in_string" -> JSON.writeValueAsBytes(textOf(data, Drafts::formOf));
       case "utf16" -> textOf(data, Drafts::formOf).getBytes(UTF_16);
       case "binary" -> ("\0" + textOf(data, Drafts::formOf)).getBytes(UTF_8);
-      case "unwrapped" -> textOf(data, Personal::value).getBytes(UTF_8);
-      case "unchecked" -> ANY.encode(new Any(unmarked(data, Personal::value))).bytes();
+      case "unwrapped" -> DUMPS.encode(new Unwrapping(data)).bytes();
+      case "unchecked" -> textOf(data, Personal::value).getBytes(UTF_8);
       case "copied" -> ANY.encode(new Any(List.of(data, orderOf(data).to.value()))).bytes();
       case "foreign" -> new Gson().toJson(data).getBytes(UTF_8);
       case "downcast" -> downcast(data, copying("to"));
