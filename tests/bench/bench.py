@@ -20,11 +20,21 @@ from tests.bench import flat, own, plot, report, services  # noqa: E402
 from tests.bench.perf import Profile  # noqa: E402
 from tests.bench.replicated import NATS  # noqa: E402
 from tests.bench.rivals import PostgreSQL, UmaDB  # noqa: E402
-from tests.bench.stores import (Commands, OneBucket, Redis, RespStore, SierraDB, cpu_seconds,  # noqa: E402
-                                disk_probe, hop_probe, other_build, settle)
+from tests.bench.stores import (  # noqa: E402
+    Commands,
+    OneBucket,
+    Redis,
+    RespStore,
+    SierraDB,
+    cpu_seconds,
+    disk_probe,
+    hop_probe,
+    other_build,
+    settle,
+)
 
 STORES = {store.name: store for store in (SierraDB, OneBucket, Redis, UmaDB, PostgreSQL, NATS)}
-CLUSTERS_MAX, CLUSTER_PORTS = 5, 6
+CLUSTERS_MAX, CLUSTER_PORTS = 6, 6
 
 
 class Before(SierraDB):
@@ -42,6 +52,13 @@ READS = [(f"read cached streams, {readers} reader{'s' if readers > 1 else ''}", 
     for readers in (1, 4)]
 CPU_FROM, CPU = "append, 64 writers", "server CPU for an append, 64 writers"
 DISK = "disk space for an event of 256 bytes"
+# The rows of each table that tests/bench/publish writes. The README has the first two.
+TABLES = {
+    "services": [name for name in services.PUBLISHED if "three nodes" not in name],
+    "replicated": list(services.REPLICATED_ROWS.values()),
+    "any-node": list(services.ANY_NODE_ROWS.values()),
+    "appends": [name for name, _, (writers, _) in APPENDS if writers <= 64],
+}
 
 
 class Bench:
@@ -55,7 +72,8 @@ class Bench:
         self.commands = Commands(folder)
 
     def wanted(self, row):
-        return not self.options.only or any(word in row for word in self.options.only)
+        is_in_table = not self.options.table or any(row in TABLES[table] for table in self.options.table)
+        return is_in_table and (not self.options.only or any(word in row for word in self.options.only))
 
     def say(self, text):
         print(f"  {text}", file=sys.stderr, flush=True)
@@ -151,6 +169,8 @@ def arguments():
                              "changes; default 10")
     parser.add_argument("--only", action="append", metavar="TEXT",
                         help="rows whose name holds TEXT; may be repeated")
+    parser.add_argument("--table", action="append", choices=TABLES,
+                        help="only the rows of this table of the manual; may be repeated")
     parser.add_argument("--stores", default=",".join(STORES), metavar="NAMES", help="default: %(default)s")
     parser.add_argument("--json", metavar="FILE", help="keep the results")
     parser.add_argument("--before", metavar="DIR",
@@ -167,7 +187,7 @@ def arguments():
                         help="another build for the nodes, such as build/package, which is built with a profile")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", type=lambda text: text.split("=", 1),
                         help="a setting of the SierraDB nodes, as in bucket.count=1; may be repeated")
-    parser.add_argument("--port", type=int, default=9180, help="first of 40 ports; default 9180")
+    parser.add_argument("--port", type=int, default=9180, help="first of 44 ports; default 9180")
     return parser.parse_args()
 
 

@@ -1,5 +1,7 @@
 /* The client of the benchmarks, for every server that speaks RESP. Prints one line of JSON.
  * Where there are CONNECTIONS, PORT may be a list: 9090,9091,9092. They go to its ports in turn.
+ * For `streams` with load or cycle, it may also be @9090,9092,9091,9090: the port of each bucket's
+ * leader. Each client then has a connection to each, and uses its stream's, as the libraries do.
  *
  *   load requests PORT FILE CONNECTIONS PIPELINE COUNT [THINK_US]
  *       Each line of FILE is a command, its words separated by spaces. The connections take the
@@ -43,6 +45,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/uuid.h"
 #include "tests/bench/generator.h"
 #include "tests/bench/orders.h"
 #include "tests/bench/reply_counter.h"
@@ -55,11 +58,14 @@
 #define THINK_US_MAX      1000000ul
 #define FILL_PIPELINE     100u
 #define STEP_BYTES_MAX    1024u
+#define LEADERS_MAX       16u
 #define LOAD              UINT64_MAX
 #define ORDER_APPEND      "XADD order-# ^-1 event_name ItemAdded payload &"
 
 struct connection {
     int fd;
+    int leader_fds[LEADERS_MAX]; /* by bucket; `fd` is one of them */
+    unsigned buckets;            /* 0: it has only `fd` */
     struct reply_counter counter;
     unsigned outstanding; /* replies of the batch on its way */
     uint64_t sent_ns;
@@ -95,7 +101,7 @@ struct run {
     uint64_t issued, done, total, end_ns;
     uint64_t think_ns;
     uint64_t pace_ns, paced_ns; /* from one batch to the next; when the last one is due */
-    struct thinkers thinkers; /* in the order of their time */
+    struct thinkers thinkers;   /* in the order of their time */
 };
 
 /* What the marks in a template stand for. */
@@ -185,6 +191,40 @@ static void connect_to(struct connection *connection, unsigned long port)
     call(connection, "HELLO 3\r\n");
 }
 
+static void connect_and_watch(struct connection *connection, unsigned long port, int epoll)
+{
+    struct epoll_event event = {.events = EPOLLIN, .data.ptr = connection};
+    connect_to(connection, port);
+    if (epoll_ctl(epoll, EPOLL_CTL_ADD, connection->fd, &event) < 0)
+        fail("epoll_ctl: %s", strerror(errno));
+}
+
+/* Buckets with the same leader share a connection. */
+static void connect_to_leaders(struct connection *connection, const char *ports, int epoll)
+{
+    for (const char *at = ports; at != NULL; at = strchr(at + 1, ',')) {
+        const unsigned bucket = connection->buckets++;
+        unsigned first = 0;
+        if (bucket == LEADERS_MAX)
+            fail("more than %u leaders", LEADERS_MAX);
+        while (port_in_turn(ports, first) != port_in_turn(ports, bucket))
+            first++;
+        if (first == bucket)
+            connect_and_watch(connection, port_in_turn(ports, bucket), epoll);
+        connection->leader_fds[bucket] =
+            first == bucket ? connection->fd : connection->leader_fds[first];
+    }
+}
+
+/* The number of partitions must be a multiple of that of the buckets. */
+static void choose_leader(struct connection *connection)
+{
+    char name[32];
+    snprintf(name, sizeof name, "order-%lu", connection->stream);
+    const struct uuid key = uuid_partition_key(span_str(name));
+    connection->fd = connection->leader_fds[uuid_hash(&key) % connection->buckets];
+}
+
 /* Connects `count` times and puts all into a new epoll set. */
 static struct connection *connect_all(const char *ports, unsigned long count, int *ret_epoll)
 {
@@ -196,10 +236,10 @@ static struct connection *connect_all(const char *ports, unsigned long count, in
     struct connection *connections = allocate(count, sizeof *connections);
     int epoll = epoll_create1(EPOLL_CLOEXEC);
     for (unsigned long i = 0; i < count; i++) {
-        struct epoll_event event = {.events = EPOLLIN, .data.ptr = &connections[i]};
-        connect_to(&connections[i], port_in_turn(ports, i));
-        if (epoll_ctl(epoll, EPOLL_CTL_ADD, connections[i].fd, &event) < 0)
-            fail("epoll_ctl: %s", strerror(errno));
+        if (ports[0] == '@')
+            connect_to_leaders(&connections[i], ports + 1, epoll);
+        else
+            connect_and_watch(&connections[i], port_in_turn(ports, i), epoll);
     }
     *ret_epoll = epoll;
     return connections;
@@ -382,6 +422,8 @@ static void send_batch(struct run *run, struct connection *connection)
     run->issued += connection->outstanding;
     if (run->work >= WORK_LOAD) {
         connection->stream = prng_below(&run->prng, run->streams);
+        if (connection->buckets > 0)
+            choose_leader(connection);
         if (run->work == WORK_DECIDE)
             send_decision(run, connection, false);
         else

@@ -1,4 +1,5 @@
-executable('bench-load', 'load.c', 'generator.c', 'orders.c', 'reply_counter.c', include_directories: root)
+executable('bench-load', 'load.c', 'generator.c', 'orders.c', 'reply_counter.c', include_directories: root,
+  link_with: common_lib)
 executable('bench-nats', 'nats.c', 'generator.c', 'orders.c', include_directories: root)
 executable('bench-consume', 'consume.c', 'generator.c', include_directories: root,
   dependencies: [dependency('hiredis')])

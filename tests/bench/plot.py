@@ -1,9 +1,9 @@
 """Draws results of tests/bench/run as an SVG: a group of bars for each row, as long as its best one allows."""
 
-from tests.bench.report import LOWER_IS_BETTER, number
+from tests.bench.report import LOWER_IS_BETTER, OURS, number
 
 WIDTH, LEFT, BARS = 860, 24, 330
-LONGEST = WIDTH - BARS - 170  # the label stands behind the bar
+LONGEST = WIDTH - BARS - 200  # the label stands behind the bar
 BAR, PITCH, GAP, TOP = 11, 15, 14, 56
 
 HEAD = """<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" height="{height}"
@@ -36,10 +36,11 @@ def write(results, rows, path, title="Each row is scaled to its own longest bar"
             parts.append(f'  <text class="small" x="{LEFT}" y="{y + 26}">{row["unit"]}{less}</text>\n')
         for number_of, (store, result) in enumerate(stores.items()):
             top, length = y + number_of * PITCH, max(2, round(result["rate"] / longest * LONGEST))
-            parts.append(f'  <rect class="{"other" if number_of else "ours"}" x="{BARS}" y="{top}" width="{length}" '
-                         f'height="{BAR}" rx="3"/>\n'
+            label = f"SierraDB, {OURS[store]}" if store in OURS else store
+            parts.append(f'  <rect class="{"ours" if store in OURS else "other"}" x="{BARS}" y="{top}" '
+                         f'width="{length}" height="{BAR}" rx="3"/>\n'
                          f'  <text class="small" x="{BARS + length + 8}" y="{top + 10}">'
-                         f'{number(result["rate"])} {store}</text>\n')
+                         f'{number(result["rate"])} {label}</text>\n')
         y += len(stores) * PITCH + GAP
     with open(path, "w", encoding="utf-8") as file:
         file.write(HEAD.format(width=WIDTH, height=y + 6, left=LEFT, title=title) + "".join(parts) + "</svg>\n")

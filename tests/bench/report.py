@@ -8,6 +8,7 @@ import subprocess
 
 BUSY_MAX = 0.2  # processors that others may use
 LOWER_IS_BETTER = {"ms", "µs", "bytes", "KiB", "MiB", "times", "reads"}
+OURS = {"SierraDB": "4 buckets", "1 bucket": "1 bucket"}  # the stores that are no rivals, as the documents name them
 
 
 def hardware(folder):
@@ -119,15 +120,26 @@ def winners(row):
     return [store for store, figure in figures.items() if figure == best]
 
 
-def markdown(rows, stores, compared):
-    """A table for the documents. The best figure of a row is bold. The first store's is divided by those of the
-    `compared` ones as they are printed, and not pair by pair, so that a reader can check the ratio."""
-    heads = [*stores, *(f"× {store}" for store in compared)]
+def against_rivals(row, store):
+    """Divides the store's figure by the best one of a rival, or returns None. It takes the figures as they are printed,
+    and not pair by pair, so that a reader can check the ratio."""
+    figures = shown(row)
+    theirs = [figure for name, figure in figures.items() if name not in OURS]
+    best = (min if row["unit"] in LOWER_IS_BETTER else max)(theirs, default=None)
+    return figures[store] / best if best and store in figures else None
+
+
+def markdown(rows, has_ratios):
+    """A table for the documents, with every store that was measured. The best figure of a row is bold."""
+    stores = sorted(stores_of({"rows": rows}), key=lambda store: store not in OURS)
+    compared = [store for store in stores if store in OURS and has_ratios]
+    heads = [f"SierraDB, {OURS[store]}" if store in OURS else store for store in stores]
+    heads += [f"{OURS[store]} ÷ best rival" for store in compared]
     lines = [f"| | {' | '.join(heads)} |", "|---" * (len(heads) + 1) + "|"]
     for name, row in rows.items():
         figures = shown(row)
         cells = ["–" if store not in figures else f"**{number(figures[store])}**" if store in winners(row) else
                  number(figures[store]) for store in stores]
-        cells += [f"{figures[stores[0]] / figures[store]:.2f}" if figures.get(store) else "–" for store in compared]
+        cells += ["–" if (times := against_rivals(row, store)) is None else f"{times:.2f}" for store in compared]
         lines.append(f"| {name}, {row['unit']} | {' | '.join(cells)} |")
     return lines

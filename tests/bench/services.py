@@ -54,7 +54,7 @@ MANY_SEGMENTS = {"segment.size_bytes": 3 << 20}  # 1,000 of them, with the large
 SCALE_MODEL = MANY_SEGMENTS | {"cache.capacity_bytes": 32 << 20, "cache.index_capacity_bytes": 51 << 20}
 ROW_PREFIXES = (f"{SMALL:,} streams", f"{LARGE:,} streams", "1,000 segments", "streams of", "beside saturating",
                 "scale model")
-# The manual's rows (tests/bench/publish). The README has those with True, and all that another store wins.
+# The manual's rows (tests/bench/publish). The README has those with True, and all in which a rival beats the default.
 PUBLISHED = {
     "100,000 streams: load, 1 client": False,
     "100,000 streams: load, 16 clients": False,
@@ -83,23 +83,25 @@ def clients_text(count: int) -> str:
     return f"{count} client{'s' if count > 1 else ''}"
 
 
-# Three nodes beside other replicated stores, with clients at all nodes that take writes.
+# Three nodes beside other replicated stores. SierraDB's clients go to the leaders, or else to any node.
 REPLICATED_ROWS = {count: f"{SMALL:,} streams, replicated: cycle, {clients_text(count)}" for count in SPREAD_CYCLES}
+ANY_NODE_ROWS = {count: f"{SMALL:,} streams, at any node: cycle, {clients_text(count)}" for count in SPREAD_CYCLES}
 
 
 def measure(bench, kinds) -> None:
     """Each part fills stores of its own, if any of its rows is wanted."""
     replicated = [kind for kind in map(on_three_machines, kinds) if kind and bench.is_installed(kind)]
     kinds = [kind for kind in kinds if kind.machines == 1]
-    large = [kind for kind in kinds if kind is not OneBucket]  # more would not fit into the page cache
-    nodes = [kind for kind in large if issubclass(kind, SierraDB)]
+    nodes = [kind for kind in kinds if issubclass(kind, SierraDB) and kind is not OneBucket]
+    large_rows = [*in_memory(LARGE, (1, 16), (16,)), *with_keys(LARGE), *against_fewer_streams(), *with_small_cache(),
+                  *single_events(), *from_disk(), *writers_beside_merges(), *filtered_readers()]
     parts = [
         (kinds, SMALL, {}, [*in_memory(SMALL, (1, 16), (1, 4, 16, 64)), *with_keys(SMALL), *long_streams()]),
         (nodes, SMALL, {"as_kind": ThreeNodes}, list(on_three_nodes())),
-        (replicated, SMALL, {}, list(with_clients_at_all())),
-        (large, LARGE, {}, [*in_memory(LARGE, (1, 16), (16,)), *with_keys(LARGE), *against_fewer_streams(),
-                            *with_small_cache(), *single_events(), *from_disk(), *writers_beside_merges(),
-                            *filtered_readers()]),
+        (replicated, SMALL, {}, list(replicated_cycles())),
+        # Four large stores would not fit into the page cache, so PostgreSQL comes after the others.
+        ([kind for kind in kinds if kind is not PostgreSQL], LARGE, {}, large_rows),
+        ([kind for kind in kinds if kind is PostgreSQL], LARGE, {}, large_rows),
         (nodes, LARGE, {"config": MANY_SEGMENTS}, list(writers_beside_readers("1,000 segments"))),
     ]
     for taking_part, streams, options, rows in parts:
@@ -112,7 +114,7 @@ def measure(bench, kinds) -> None:
 
 def on_three_machines(kind):
     """Returns the replicated form of a kind of store, or None."""
-    if issubclass(kind, SierraDB) and kind is not OneBucket:
+    if issubclass(kind, SierraDB):
         return type(kind.__name__, (SpreadNodes, kind), {})
     return {Redis: ThreeRedis, PostgreSQL: ThreePostgreSQL, NATS: NATS}.get(kind)
 
@@ -238,9 +240,15 @@ def on_three_nodes():
         yield f"{SMALL:,} streams, three nodes: {work}, 16 clients", functools.partial(serve_in_turn, SMALL, work, 16)
 
 
-def with_clients_at_all():
-    for clients, name in REPLICATED_ROWS.items():
-        yield name, functools.partial(serve_in_turn, SMALL, "cycle", clients, cycles=SPREAD_CYCLES)
+def replicated_cycles():
+    def run(clients, finds_leaders, bench, stores, name):
+        for store in stores:
+            store.clients_find_leaders = finds_leaders
+        serve_in_turn(SMALL, "cycle", clients, bench, stores, name, SPREAD_CYCLES)
+
+    for rows, finds_leaders in (REPLICATED_ROWS, True), (ANY_NODE_ROWS, False):
+        for clients, name in rows.items():
+            yield name, functools.partial(run, clients, finds_leaders)
 
 
 def memory(bench, stores, name):

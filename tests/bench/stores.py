@@ -175,6 +175,7 @@ class Store:
     name = None
     machines = 1  # that it would run on
     has_slices = False  # its client starts so quickly that it can take many short turns
+    clients_find_leaders = True  # for a cluster whose clients may also connect to any node
 
     def __init__(self, folder, port, commands, build):
         self.folder, self.port, self.commands, self.build = folder, port, commands, build
@@ -469,7 +470,7 @@ class SierraDB(RespStore):
 
 
 class OneBucket(SierraDB):
-    """What a store that will stay small can choose: all appends share one log's syncs."""
+    """What a small store can choose: all appends share one log's syncs."""
 
     name = "1 bucket"
 

@@ -64,10 +64,13 @@ class ThreeNodes(SierraDB):
 
 
 class SpreadNodes(ThreeNodes):
-    """Clients connect to all nodes, as those of an application do. Its start waits until each node leads a bucket."""
+    """Clients send each request to its bucket's leader, as the libraries do. Otherwise they connect to all nodes, as
+    plain clients behind a load balancer do. Its start waits until the leaders are spread over the nodes."""
 
     def client_ports(self, seed: int) -> str:
-        return self.spread_ports(seed)
+        if not self.clients_find_leaders:
+            return self.spread_ports(seed)
+        return "@" + ",".join(str(self.port + bucket["leader"]) for bucket in self.report()["buckets"])
 
     def is_complete(self) -> bool:
         if not super().is_complete():

@@ -37,7 +37,7 @@ class GrownCluster(Cluster):
         self.find_processes()
 
     def grow_to(self, count: int) -> None:
-        """The buckets are split as the status advises: until each node has one to lead."""
+        """The buckets are split until each node has one to lead."""
         began = time.monotonic()
         while len(self.nodes) < count:
             self.launch_next({"NETWORK_PEERS": self.peer(0)})
