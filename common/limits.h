@@ -3,6 +3,9 @@
 
 #include <stdint.h>
 
+/* The end of each error that tells a client of a limit for one bucket. */
+#define PER_BUCKET_ADVICE "; the limit is per bucket, and `sierradb cluster buckets` adds buckets"
+
 /* --- Ids and names ---------------------------------------------------------------------------- */
 #define STREAM_ID_LEN_MAX 255u
 /* Programs that know only DATA_FORMAT_FIRST take no longer names. */

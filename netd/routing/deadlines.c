@@ -74,9 +74,9 @@ static void expire(struct route *route, struct call_list *list, uint64_t now_ms,
 
 static void fail_overloaded(struct route *route, struct call *call)
 {
-    char text[128];
-    snprintf(text, sizeof text, "bucket %u is overloaded: too many %s are queued on this node",
-             route->bucket, call_is_append(call) ? "appends" : "reads");
+    char text[192];
+    snprintf(text, sizeof text, "bucket %u is overloaded: too many %s are queued on this node%s",
+             route->bucket, call_is_append(call) ? "appends" : "reads", PER_BUCKET_ADVICE);
     route_fail(route, call, ERR_BUSY, text);
 }
 

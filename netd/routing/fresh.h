@@ -39,7 +39,7 @@ struct fresh {
     struct call_list asked, unasked; /* reads that wait for this round, and for the next */
     uint32_t questions;              /* the round's questions that have no reply yet */
     enum err failure;                /* the round's error, until the next tick tells its reads */
-    char failure_text[96];
+    char failure_text[192];
 };
 
 void fresh_init(struct route *route);

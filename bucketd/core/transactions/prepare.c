@@ -77,8 +77,8 @@ enum err prepare_store(struct transactions *transactions, uint32_t link,
     if (events->holds->count > 0 &&
         events->holds->bytes + prepare.keys.len + req->acks.len > HELD_BYTES_MAX) {
         request_fail(events->env, link, req->req_id, ERR_HELD,
-                     "bucket %u: too many transactions are prepared and not yet settled",
-                     events->config->bucket);
+                     "bucket %u: too many transactions are prepared and not yet settled%s",
+                     events->config->bucket, PER_BUCKET_ADVICE);
         return ERR_OK;
     }
     const enum err err =

@@ -358,8 +358,8 @@ static void join(struct transactions *transactions, uint32_t link, const struct 
         &line->all, size, link, &(struct msg){.tag = TAG_append_req, .u.append_req = *req});
     if (line->all.count > 1 && line->all.bytes > LINE_BYTES_MAX) {
         request_fail(events->env, link, req->req_id, ERR_HELD,
-                     "bucket %u: too many requests wait for keys that transactions hold",
-                     events->config->bucket);
+                     "bucket %u: too many requests wait for keys that transactions hold%s",
+                     events->config->bucket, PER_BUCKET_ADVICE);
         request_queue_drop(&line->all, &waiter->request);
         buf_release(&gathering.hashes);
         return;

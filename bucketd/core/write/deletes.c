@@ -115,7 +115,7 @@ bool deletes_check(struct writer *writer, uint32_t link, const struct msg_append
         return true;
     if (deletion_erases(&deletion) && deletions_fullness(events->deletions) >= 100) {
         request_fail(events->env, link, req->req_id, ERR_ERASING,
-                     "bucket %u: too many erasures are waiting for compaction",
+                     "bucket %u: too many erasures are waiting for compaction" PER_BUCKET_ADVICE,
                      events->config->bucket);
         return false;
     }

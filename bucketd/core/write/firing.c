@@ -49,7 +49,7 @@ bool firing_has_room(struct writer *writer, uint32_t link, uint64_t req_id, uint
         return true;
     request_fail(events->env, link, req_id, ERR_MAXSIZE,
                  "bucket %u has %lu timers, which is the limit: cancel schedules, or replace "
-                 "XCFGSET by deletion.rules",
+                 "XCFGSET by deletion.rules" PER_BUCKET_ADVICE,
                  events->config->bucket, writer->timers_max);
     return false;
 }

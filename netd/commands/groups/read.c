@@ -413,7 +413,8 @@ static void refuse(struct group_work *work, const struct msg_group_reply *reply)
     } else if (reply->outcome == GROUP_BUCKET_FULL) {
         buf_printf(text, "the groups of a bucket have %u unacknowledged events: XACK them",
                    GROUP_PENDING_MAX);
-        buf_printf(text, "; INFO groups shows which groups have them, pending or parked");
+        buf_printf(text, "; INFO groups shows which groups have them, pending or parked%s",
+                   PER_BUCKET_ADVICE);
     } else if (work->reading->slept && reply->outcome != GROUP_TOO_MANY) {
         buf_printf(text, "the consumer group this client was blocked on no longer exists");
     }

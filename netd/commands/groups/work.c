@@ -288,11 +288,12 @@ void group_refuse(struct group_work *work, uint64_t outcome)
     const char *code = "MAXSIZE";
     buf_clear(text, 4096);
     if (outcome == GROUP_TOO_MANY && req->op == GROUP_CREATE) {
-        buf_printf(text, "a bucket has at most %u consumer groups: XGROUP DESTROY one", GROUPS_MAX);
+        buf_printf(text, "a bucket has at most %u consumer groups: XGROUP DESTROY one%s",
+                   GROUPS_MAX, PER_BUCKET_ADVICE);
     } else if (outcome == GROUP_TOO_MANY) {
         buf_printf(text,
                    "the groups of a bucket have at most %u consumers: XGROUP DELCONSUMER those "
-                   "that have left",
+                   "that have left" PER_BUCKET_ADVICE,
                    GROUP_CONSUMERS_MAX);
     } else if (outcome == GROUP_NO_KEY &&
                (req->op <= GROUP_DROP_CONSUMER || req->op == GROUP_CONFIGURE)) {

@@ -316,6 +316,8 @@ START_TEST(erasures_wait_while_the_disk_is_full_and_have_a_bound)
     check_stream(run, "a", 0, "xxxxeeeeee");
     const struct msg refusal = delete_as(run, 1000, "a", DELETION_EVENTS, 4);
     ck_assert_uint_eq(refusal.u.fail_reply.error, ERR_ERASING);
+    const struct span text = refusal.u.fail_reply.text;
+    ck_assert(memmem(text.ptr, text.len, PER_BUCKET_ADVICE, strlen(PER_BUCKET_ADVICE)) != NULL);
     ck_assert_uint_eq(delete_in(run, "b", DELETION_KEEP, 1), 9);
     run->no_room_in = NULL;
     let_pass(run, WITHIN_NS);

@@ -52,6 +52,8 @@ static void check_refused(struct msg reply)
 {
     ck_assert_int_eq(reply.tag, TAG_fail_reply);
     ck_assert_int_eq((enum err)reply.u.fail_reply.error, ERR_MAXSIZE);
+    const struct span text = reply.u.fail_reply.text;
+    ck_assert(memmem(text.ptr, text.len, PER_BUCKET_ADVICE, strlen(PER_BUCKET_ADVICE)) != NULL);
 }
 
 START_TEST(it_fires_at_its_time_also_after_a_restart)

@@ -151,7 +151,9 @@ START_TEST(a_read_that_has_queued_for_half_its_time_is_refused)
         ck_assert_uint_eq(router_get_waits(world.router).reads_ms, 1000 * second);
     }
     ck_assert_uint_eq(last->reply.u.fail_reply.error, ERR_BUSY);
-    ck_assert_str_eq(last->text, "bucket 0 is overloaded: too many reads are queued on this node");
+    ck_assert_str_eq(
+        last->text,
+        "bucket 0 is overloaded: too many reads are queued on this node" PER_BUCKET_ADVICE);
 }
 END_TEST
 
@@ -185,7 +187,8 @@ START_TEST(an_append_that_nobody_waits_for_is_dropped_only_from_a_long_queue)
     world_pass(500);
     ck_assert(appends[1].done == 0 && appends[2].done == 0);
     ck_assert_str_eq(appends[3].text,
-                     "bucket 0 is overloaded: too many appends are queued on this node");
+                     "bucket 0 is overloaded: too many appends are queued on this node; the limit "
+                     "is per bucket, and `sierradb cluster buckets` adds buckets");
 }
 END_TEST
 

@@ -18,7 +18,7 @@ struct test_call {
     struct call call;
     unsigned done;
     struct msg reply;
-    char text[96];
+    char text[192];
 };
 
 struct router_world {

@@ -154,7 +154,8 @@ def test_a_hung_group_stops_no_other(start):
         client.pipeline([("EAPPEND", f"order-{number}", "Paid") for number in range(250)])
         assert len(billing.drain()) == 250
         client.ok("XADD", "meter", "*", "a", "b")
-        assert error_of(client, *hung.reading("c")).startswith("MAXSIZE the groups of a bucket have 100000")
+        error = error_of(client, *hung.reading("c"))
+        assert error.startswith("MAXSIZE the groups of a bucket have 100000") and "cluster buckets" in error
 
 
 @pytest.mark.slow
