@@ -2,6 +2,8 @@
  *
  * - A node refuses to start if the limit of open files is below what its neediest process must
  *   have. Each process later divides that limit among its uses by itself.
+ * - A small store has as many threads for reads as one with the default number of buckets, unless
+ *   the operator has set their number, or the limit of open files is too low for them.
  * - Caches whose size the operator hasn't set shrink in proportion on a small machine, and grow on
  *   a large one. The block cache's size before that growth is its assured size.
  * - While the node runs, the block cache may exceed its assured size only as far as the machine
@@ -25,6 +27,8 @@
 #define RESERVE_PART  8U
 /* netd needs this many files for each other node: a connection each way, and their replacements. */
 #define FILES_PER_NODE 4U
+/* The buckets of a store have at least this many threads for reads together. */
+#define STORE_READ_THREADS_MIN 8U
 
 enum err allowance_check_files(const struct config *config, uint64_t open_files, struct buf *error)
 {
@@ -43,6 +47,14 @@ enum err allowance_check_files(const struct config *config, uint64_t open_files,
                "threads and peers, and more for clients; raise it (ulimit -Hn, LimitNOFILE)\n",
                open_files, needed);
     return ERR_CONFIG;
+}
+
+void allowance_fit_threads(struct config *config, uint64_t open_files)
+{
+    const uint32_t each = STORE_READ_THREADS_MIN / config->bucket.count;
+    if (each > config->threads.read && config_where_of(config, "threads", "read") == NULL &&
+        open_files >= BUCKETD_OWN_FILES(config->threads.write) + BUCKETD_READ_FILES_MIN(each))
+        config->threads.read = each;
 }
 
 uint64_t allowance_fit_caches(struct config *config, uint64_t memory_bytes, const struct log *log)

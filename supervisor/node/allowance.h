@@ -13,6 +13,8 @@
 /* Returns ERR_CONFIG if some process couldn't work with this limit of open files. */
 enum err allowance_check_files(const struct config *config, uint64_t open_files,
                                struct buf *error) MUST_CHECK;
+/* Raises threads.read for a store of few buckets. Call it once bucket.count is final. */
+void allowance_fit_threads(struct config *config, uint64_t open_files);
 /* Scales the caches whose sizes aren't configured to the machine's memory, and warns if the caches
  * exceed it. Returns the *assured* part of cache.capacity_bytes, which may be used however little
  * memory is available. */

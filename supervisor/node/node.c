@@ -135,6 +135,7 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
         log_warn(&node->log, "sandbox.partial",
                  "missing=\"%s\" effect=\"a fault in one process may reach more of this machine\"",
                  missing);
+    allowance_fit_threads(config, resources_open_files());
     node->assured_cache_bytes =
         allowance_fit_caches(config, resources_memory().total_bytes, &node->log);
     node->boot = datadir_next_number(node->datadir);

@@ -44,6 +44,7 @@ int config_show_run(const struct options *options)
         return EXIT_FAILURE;
     }
     /* As a node would size them if it started here. Only a start warns. */
+    allowance_fit_threads(&config, resources_open_files());
     (void)allowance_fit_caches(&config, resources_memory().total_bytes,
                                &(struct log){.level = LOG_ERROR});
     table_init(&table, titles, COLUMNS, (1u << COLUMNS) - 1);

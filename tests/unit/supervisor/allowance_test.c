@@ -54,6 +54,25 @@ START_TEST(too_few_files_are_refused_with_the_number_that_is_needed)
 }
 END_TEST
 
+/* Eight threads for reads need 77 open files. */
+START_TEST(a_small_store_has_eight_threads_for_reads)
+{
+    static const struct {
+        const char *threads;
+        uint32_t buckets, open_files, each;
+    } cases[] = {{NULL, 1, 77, 8},    {NULL, 2, 1024, 4}, {NULL, 4, 1024, 2},
+                 {NULL, 16, 1024, 2}, {"2", 1, 1024, 2},  {NULL, 1, 76, 2}};
+    struct config config;
+    struct buf error = {0};
+    configure(&config, cases[_i].threads != NULL ? "threads.read" : NULL, cases[_i].threads);
+    config.bucket.count = cases[_i].buckets;
+    allowance_fit_threads(&config, cases[_i].open_files);
+    ck_assert_uint_eq(config.threads.read, cases[_i].each);
+    ck_assert_int_eq(allowance_check_files(&config, cases[_i].open_files, &error), ERR_OK);
+    config_release(&config);
+}
+END_TEST
+
 /* The defaults, 256 MiB for blocks and 512 MiB for indexes, are meant for 2048 MiB, and shrink in
  * proportion below that. A quarter of the memory above 2560 MiB is added, of which the index cache
  * gets a quarter: 1056 and 352 MiB at 8192. Nothing is added if the block cache is set. */
@@ -183,6 +202,7 @@ int main(void)
 {
     TCase *tcase = tcase_create("allowance");
     tcase_add_loop_test(tcase, too_few_files_are_refused_with_the_number_that_is_needed, 0, 3);
+    tcase_add_loop_test(tcase, a_small_store_has_eight_threads_for_reads, 0, 6);
     tcase_add_loop_test(tcase, only_caches_that_nobody_has_set_follow_the_memory, 0, 7);
     tcase_add_test(tcase, an_index_cache_that_is_set_leaves_the_addition_to_the_other);
     tcase_add_test(tcase, caches_leave_the_machine_its_reserve);
