@@ -19,8 +19,9 @@ network:
   # users_file: /etc/sierradb/tls/users
   max_clients: 10000
 
-# Fixed when the directory is created. Each bucket is a process; use one or two per CPU core. partition.count
-# limits how finely subscribers can divide the work.
+# Both apply at the first start. Each bucket is a process with its own log. A small store may begin with 1, and
+# `sierradb cluster buckets` splits it later: docs/operate/cluster.md#how-many-buckets. partition.count never changes.
+# It limits the number of buckets, and how finely subscribers can divide the work.
 bucket:
   count: 4
 partition:

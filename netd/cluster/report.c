@@ -75,6 +75,7 @@ static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t
         out.heritage_idx = local->last.heritage_idx;
         out.merge_lag = local->last.merge_lag;
         out.age_delay_s = local->last.age_delay_s;
+        out.bytes = local->last.bytes;
     }
     /* The only replica leads, unless the end of its log is lost. */
     bool lost_end = cluster->config.config->replication.factor == 1 &&
@@ -95,7 +96,6 @@ static struct rec_gossip_bucket describe(const struct cluster *cluster, uint32_t
         out.ready = local->last.ready;
         out.damaged = local->last.damaged;
         out.full = local->last.full;
-        out.bytes = local->last.bytes;
         out.rivalry = local->last.rivalry;
         out.handicap = local->last.handicap;
         out.voters = local->last.voters;

@@ -1,12 +1,36 @@
-/* A cluster of three or more nodes has too few buckets if some node can lead none. It has too many
- * above BUCKETS_PER_NODE_MAX for each node. Shares are uneven if two nodes differ by more than one
- * replica or leader. Each note names its remedy, and none changes the cluster's state. */
+/* A store has too few buckets if one is busy or large, and there are fewer than BUCKETS_USUAL or
+ * than nodes. Beyond that, a split would only put more logs on the same disks. A cluster has too
+ * many above BUCKETS_PER_NODE_MAX for each node. Shares are uneven if two nodes differ by more than
+ * one replica or leader. Each note names its remedy, and none changes the cluster's state. */
 #include "netd/cluster/size_notes.h"
 
 #include "proto/split.h"
 
 #define BUCKETS_USUAL        4U
 #define BUCKETS_PER_NODE_MAX 4U
+/* A split copies a log of this size in about a quarter of an hour, at the default rate. */
+#define LARGE_LOG_GIB 64U
+
+/* Prints why more buckets would help, and returns false if nothing calls for them. Appends also
+ * wait for a slow disk or during a failure, which a split doesn't cure. */
+static bool print_need(const struct cluster_view *view, struct buf *text)
+{
+    bool is_busy = false;
+    bool has_other_cause = view->problem_count > 0;
+    for (uint32_t i = 0; i < view->node_count; i++) {
+        is_busy |= view->nodes[i].alive && (view->nodes[i].overloads >> OVERLOAD_APPENDS & 1) != 0;
+        has_other_cause |= view->stalls[i].counts[STALL_SLOW_DISK] > 0;
+    }
+    if (is_busy && !has_other_cause)
+        buf_printf(text, "a bucket is too busy for its appends");
+    for (uint32_t i = 0; i < view->replica_count && text->len == 0; i++) {
+        const struct rec_report_replica *replica = &view->replicas[i];
+        if (replica->bytes >> 30 >= LARGE_LOG_GIB)
+            buf_printf(text, "bucket %lu has a log of %lu GiB", replica->bucket,
+                       replica->bytes >> 30);
+    }
+    return text->len > 0;
+}
 
 void size_notes_pack(const struct cluster_view *view, uint32_t partition_count, struct buf *out)
 {
@@ -18,14 +42,11 @@ void size_notes_pack(const struct cluster_view *view, uint32_t partition_count, 
     uint32_t next = (uint32_t)min_u64(best, (uint64_t)buckets * SPLIT_FACTOR_MAX);
     while (next > partition_count)
         next /= 2;
-    if (nodes >= LISTED_COPIES_MIN && nodes > buckets) {
-        buf_printf(&text, "%u nodes have only %u bucket%s to lead", nodes, buckets,
-                   buckets == 1 ? "" : "s");
+    if (nodes != 2 && buckets < best && print_need(view, &text)) { /* Two nodes can't split. */
         if (next > buckets)
-            buf_printf(&text, ": `sierradb cluster buckets %u` spreads the appends over %s of them",
-                       next, next >= nodes ? "all" : "more");
+            buf_printf(&text, ": `sierradb cluster buckets %u` divides its work", next);
         else
-            buf_printf(&text, ", and partition.count allows no more");
+            buf_printf(&text, ", and partition.count allows no split");
     } else if (nodes > 1 && buckets > BUCKETS_PER_NODE_MAX * nodes) {
         buf_printf(
             &text,

@@ -47,7 +47,7 @@ unsigned grow_find_buckets(struct node *node, uint32_t *ret_buckets)
     return count;
 }
 
-/* Work is spread by buckets, so nodes beyond their number are of little use. */
+/* Warns only of nodes without any replica: one that just follows still adds fault tolerance. */
 void grow_log_placement(const struct node *node)
 {
     const struct config *c = node->config;
@@ -59,7 +59,7 @@ void grow_log_placement(const struct node *node)
         spare += shares[i].holds == 0;
         idle += shares[i].leads == 0;
     }
-    bool few = spare > 0 || c->node.count > c->bucket.count;
+    bool few = spare > 0;
     const struct placement_share *own = &shares[c->node.index];
     log_event(&node->log, few ? LOG_WARN : LOG_INFO, few ? "placement.few_buckets" : "placement",
               "nodes=%u buckets=%u replicas=%u holds=%u leads=%u nodes_without_bucket=%u "
