@@ -58,6 +58,9 @@ export class Secrets {
       );
     }
     this.#secrets = secrets.map((secret) => createSecretKey(secret));
+    if (this.#secrets.some((secret) => new Set(secret.export()).size === 1)) {
+      throw new TypeError(`a secret of ${SECRET_BYTES} equal bytes can be guessed: make one with crypto.randomBytes`);
+    }
   }
 
   get isEmpty(): boolean {

@@ -6,7 +6,8 @@
 
 import { known } from "./checks.js";
 import type { EventType, Json } from "./events.js";
-import { marked, markOf, revive, reviveSealed, stringify } from "./forms.js";
+import { marked, markOf, revive, stringify } from "./forms.js";
+import { findPlain, isPath } from "./paths.js";
 import { unwrapping } from "./personal.js";
 import { own, refusal } from "./redacting.js";
 
@@ -36,7 +37,10 @@ export interface Codec<E extends EventType = EventType> {
 
 /** How the events of one type are read and written. */
 export interface Schema<D = unknown> {
-  /** The functions that turn the JSON of schema version 1 into that of 2, of 2 into 3, and so on. */
+  /**
+   * The functions that turn the JSON of schema version 1 into that of 2, of 2 into 3, and so on. They get stored
+   * personal fields as Personal objects, and may return those or open forms.
+   */
   upcasters?: readonly ((json: Json) => unknown)[];
   /** Other stored types that are read as this one. */
   aliases?: readonly string[];
@@ -50,6 +54,12 @@ export interface Schema<D = unknown> {
    * Checks the JSON of the newest version, and restores what JSON lacks, such as a Date. A validator's `parse` fits.
    */
   parse?: (json: Json) => D;
+  /**
+   * The paths of the newest version's personal fields, such as "email" or "lines.*.to", where `*` is any element or
+   * member. Each must have a Personal, or be absent or null. An event with a plain value there is refused, and a
+   * stored one can't be decoded unless an upcaster wraps it.
+   */
+  personal?: readonly string[];
 }
 
 type DataOf<E, T> = E extends { type: infer U; data?: infer D } ? (T extends U ? D : never) : never;
@@ -82,6 +92,8 @@ export class JsonCodec implements Codec {
   encode({ type, data }: EventType): Payload {
     const { name, schema } = this.#byType.get(type) ?? {};
     if (name !== type) throw refusal(`${type} is none of the codec's types: ${[...this.#byType.keys()]}`);
+    const path = findPlain(data, schema?.personal);
+    if (path) throw refusal(`${type}.${path} is declared personal, but is plain: pass new Personal(subject, value)`);
     const { version = 1, downcast, plain, type: storedType = type } = schema?.writes ?? {};
     const older = !downcast ? data : plain === true ? unwrapping(() => downcast(data)) : downcast(data);
     const { json = "", isPersonal } = stringify(older);
@@ -94,8 +106,10 @@ export class JsonCodec implements Codec {
   }
 
   decode({ type, schemaVersion, bytes }: Payload): unknown {
-    const { upcasters = [], parse } = this.#byType.get(type)?.schema ?? {};
+    const { upcasters = [], parse, personal } = this.#byType.get(type)?.schema ?? {};
     const json = upcast(bytes.length ? JSON.parse(bytes.toString()) : undefined, bytes, schemaVersion, upcasters);
+    const path = findPlain(json, personal);
+    if (path) throw refusal(`${path} is declared personal, but is plain: wrap it in an upcaster, in a new version`);
     return parse ? parse(json) : json;
   }
 
@@ -116,15 +130,19 @@ export function upcast(
     throw own(new RangeError(`it has the schema version ${version}: upgrade this reader`));
   }
   const mark = markOf(bytes);
-  if (isNewest && !mark) return json;
-  const newest = upcasters.slice(version - 1).reduce((older, step) => step(older), reviveSealed(json, mark));
+  const stored = mark ? revive(json, mark) : json;
+  if (isNewest) return stored;
+  const newest = upcasters.slice(version - 1).reduce((older, step) => step(older), stored);
   return revive(newest, mark);
 }
 
 /** Throws for unknown fields, and unless the schema writes its newest version, or an older one by a downcast. */
 function checkSchema(name: string, schema: Schema): void {
-  const { upcasters = [], aliases = [] } = known(`the schema of ${name}`, schema, SCHEMA_FIELDS);
+  const { upcasters = [], aliases = [], personal = [] } = known(`the schema of ${name}`, schema, SCHEMA_FIELDS);
   if (!Array.isArray(aliases)) throw new TypeError(`the aliases of ${name} must be an array of strings`);
+  if (!Array.isArray(personal) || !personal.every(isPath)) {
+    throw new TypeError(`personal of ${name} must be an array of paths, as in ["email", "lines.*.to"]`);
+  }
   const newest = upcasters.length + 1;
   const writes = schema.writes ?? { version: upcasters.length ? 0 : 1 };
   const { version, downcast, plain } = known("writes", writes, ["version", "downcast", "type", "plain"]);
@@ -134,4 +152,4 @@ function checkSchema(name: string, schema: Schema): void {
   }
 }
 
-const SCHEMA_FIELDS = ["upcasters", "aliases", "writes", "parse"];
+const SCHEMA_FIELDS = ["upcasters", "aliases", "writes", "parse", "personal"];

@@ -83,8 +83,11 @@ export async function commit(
 ): Promise<Appended & { isRepeat: boolean }> {
   const { events = [], guards } = request;
   const key = request.key ?? randomUUID();
-  const open = request.sealed ?? wordsOf(session, request, key);
-  if (open.some((word) => word instanceof Scan)) request.sealed = await seal(session, open, key, options);
+  const unwrapped: string[] = [];
+  const open = request.sealed ?? wordsOf(session, request, key, unwrapped);
+  if (unwrapped.length || open.some((word) => word instanceof Scan)) {
+    request.sealed = await seal(session, open, unwrapped, key, options);
+  }
   const words = (request.sealed ?? open) as [string, ...Word[]];
   const near = events[0]?.stream ?? guards[0]?.source;
   const stream = typeof near === "object" ? near.key : near;
@@ -105,23 +108,29 @@ export async function commit(
   }
 }
 
-function wordsOf(session: Session, request: Commit, key: string): (Word | Scan)[] {
+function wordsOf(session: Session, request: Commit, key: string, unwrapped: string[]): (Word | Scan)[] {
   const { events = [], guards, command } = request;
   checkQueries(events, guards);
   const words: (Word | Scan)[] = ["ECOMMIT", "REQUEST", key];
   if (request.isCallersKey) words.push("COMPAT");
   if (command) words.push("COMMAND", command.scope, command.id);
   for (const guard of guards) words.push(...guard.clause);
-  for (const event of events) words.push(...session.codec.encode(event, request.metadata));
+  for (const event of events) words.push(...session.codec.encode(event, request.metadata, unwrapped));
   if (words.length > WORDS_MAX) throw new RangeError(`${events.length} events are too many for one transaction`);
   return words;
 }
 
 /** Encrypts the personal fields. If the call repeats one in doubt, a key that can't be had doesn't end that doubt. */
-async function seal(session: Session, words: (Word | Scan)[], key: string, options: RequestOptions): Promise<Word[]> {
+async function seal(
+  session: Session,
+  words: (Word | Scan)[],
+  unwrapped: string[],
+  key: string,
+  options: RequestOptions,
+): Promise<Word[]> {
   const { deadline, signal, isInDoubt } = options;
   try {
-    return await session.keyring.seal(words, key, { deadline, signal });
+    return await session.keyring.seal(words, unwrapped, key, { deadline, signal });
   } catch (cause) {
     if (!isInDoubt || cause instanceof ForgottenError || !(cause instanceof SierraError || signal?.aborted))
       throw cause;

@@ -14,9 +14,10 @@ import { isRecord } from "./checks.js";
 import { type Codec, JsonCodec, type Payload, upcast } from "./codec.js";
 import { DecodingError } from "./errors.js";
 import { eventOf, type Metadata, type NewEvent, parse, type RecordedEvent, type StoredEvent } from "./events.js";
-import { formsIn, marked, markOf, revive, reviveSealed, stringify } from "./forms.js";
+import { formsIn, marked, markOf, revive, stringify } from "./forms.js";
 import type { KeyedRow } from "./keyring.js";
 import { bareName, KEY_TYPE, keyStreamOf } from "./keys.js";
+import { checkLeaks } from "./leaks.js";
 import { findLoss, refuseLosses } from "./losses.js";
 import { openedPayload } from "./opening.js";
 import type { ClientOptions } from "./options.js";
@@ -35,6 +36,8 @@ export interface Content {
   version?: number;
   /** The payload's personal fields, if it has any. */
   forms?: Scan;
+  /** The subjects whose values a downcast has stored plain. */
+  unwrapped?: string[];
 }
 
 /** Without a codec, `data` is JSON or bytes, and any type is known. */
@@ -63,12 +66,17 @@ export class Converter {
     this.#secretCount = secrets?.length;
   }
 
-  /** Returns the event's clause of ECOMMIT. */
-  encode(event: NewEvent, added?: Metadata): (Word | Scan)[] {
+  /** Returns the event's clause of ECOMMIT, and adds the subjects whose values it stores plain to `unwrapped`. */
+  encode(event: NewEvent, added?: Metadata, unwrapped?: string[]): (Word | Scan)[] {
     const { stream, tags, due } = event;
     const content = this.contentOf(event);
     const words: (Word | Scan)[] = ["EVENT", stream, content.type, content.forms ?? content.bytes];
     const metadata = this.metadataOf(event, content, added);
+    if (content.unwrapped) for (const subject of content.unwrapped) unwrapped?.push(subject);
+    if (this.#secretCount) {
+      const parts = { payload: content.bytes, forms: content.forms, metadata, names: [stream, ...(tags ?? [])] };
+      for (const warning of checkLeaks(event.type, parts)) this.warnOnce(warning);
+    }
     if (metadata.length) words.push("METADATA", metadata);
     if (tags?.length) words.push("TAGS", joinTags(tags));
     if (due === undefined) return words;
@@ -84,7 +92,8 @@ export class Converter {
     const content = this.#counted(event, count, () => (codec ? encodeBy(codec, event) : this.#encodeWithout(event)));
     content.forms = formsIn(content.bytes, count);
     if (codec && this.#checks) this.#checkReadBack(codec, event, content, count);
-    if (count.isUnwrapped) this.warnOnce(`the downcast of ${event.type} stores personal values plain, as it declares`);
+    content.unwrapped = count.unwrapped;
+    if (count.unwrapped) this.warnOnce(`the downcast of ${event.type} stores personal values plain, as it declares`);
     return content;
   }
 
@@ -209,8 +218,8 @@ export class Converter {
     if (lost) throw refusal(`${lost} would be read back as another value: check its parse and its downcast`);
   }
 
-  #isDiscreet({ readings, isUnwrapped }: Count): boolean {
-    return Boolean(this.#secretCount || readings.length || isUnwrapped);
+  #isDiscreet({ readings, unwrapped }: Count): boolean {
+    return Boolean(this.#secretCount || readings.length || unwrapped);
   }
 
   /**
@@ -242,7 +251,7 @@ function decodeBy(codec: Codec, payload: Payload): unknown {
 /** Gives the data that was decoded from these bytes its Personal objects. */
 function revived(data: unknown, bytes: Buffer): unknown {
   const mark = markOf(bytes);
-  return mark ? revive(reviveSealed(data, mark), mark) : data;
+  return mark ? revive(data, mark) : data;
 }
 
 /** Describes an error without the application's text: by its class, and the place where it was thrown. */

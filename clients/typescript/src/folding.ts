@@ -9,6 +9,8 @@
 // A snapshot is only a cache, so no failure of it reaches the application. One that can't be dumped, stored, read,
 // loaded or folded on is logged and left out, and its requests get only a part of the command's time.
 //
+// No snapshot is stored of a fold that meets personal fields or reads a personal value, as `forget` wouldn't erase it.
+//
 // A fold computes a state from events. A position is an event's place in the global order. A read's `state.first` is
 // the stream's first version, which rises when its oldest events are dropped. A commit without events only checks its
 // guards.
@@ -21,7 +23,7 @@ import { ConflictError, DecodingError, SierraError } from "./errors.js";
 import type { EventType, Json, RecordedEvent } from "./events.js";
 import { snapshotStreamOf } from "./keys.js";
 import type { Loader } from "./loading.js";
-import { type Count, counting } from "./personal.js";
+import { totalReadings } from "./personal.js";
 import { lastEvent } from "./reading.js";
 import { isOutage, type Limits } from "./session.js";
 import { isFaithful } from "./states.js";
@@ -62,6 +64,7 @@ type ReadFrom = (version: number) => Promise<Read>;
 /** A snapshot is used only if nothing that it was made of has changed. */
 export class SnapshotCache<S> {
   readonly #home?: string;
+  #hasReadPersonal = false;
 
   constructor(
     private readonly loader: Loader,
@@ -71,6 +74,16 @@ export class SnapshotCache<S> {
   ) {
     if (options.schema === undefined) throw new TypeError("snapshots need a schema, such as 1");
     this.#home = snapshotStreamOf(stream);
+  }
+
+  /** Calls a step of the fold, and notes whether it reads a personal value. Other calls run only between the steps. */
+  watching<T>(step: () => T): T {
+    const before = totalReadings();
+    try {
+      return step();
+    } finally {
+      this.#hasReadPersonal ||= totalReadings() !== before;
+    }
   }
 
   /**
@@ -85,7 +98,8 @@ export class SnapshotCache<S> {
       const read = await this.#readBehind(newest.metadata as Origin, readFrom);
       if (!read) return undefined;
       const { payload, metadata } = newest;
-      if (!this.#isOfOtherFold(metadata.fold, payload)) return [apply(this.#load(payload), read), read];
+      if (!this.watching(() => this.#isOfOtherFold(metadata.fold, payload)))
+        return [apply(this.#load(payload), read), read];
       session.warnOnce(
         "a snapshot is ignored, because another fold has stored it with the same schema number: give each state a " +
           'name as its schema, such as "balance 1"',
@@ -102,7 +116,7 @@ export class SnapshotCache<S> {
    */
   async offer(folded: S, { events, state, token }: Read): Promise<boolean> {
     const { schema, every = 100, dump } = this.options;
-    if (events.some(({ metadata }) => metadata.sealed_version !== undefined)) {
+    if (this.#hasReadPersonal || events.some(({ metadata }) => metadata.sealed_version !== undefined)) {
       this.#warnOfPersonal();
       return true;
     }
@@ -135,9 +149,8 @@ export class SnapshotCache<S> {
     const { schema, dump = (same) => same } = this.options;
     let why = "would come back from JSON as another one";
     try {
-      const count: Count = { readings: [] };
-      const payload = Buffer.from(counting(count, () => session.codec.serialize(dump(state))));
-      if (count.readings.length) return void this.#warnOfPersonal();
+      const payload = Buffer.from(this.watching(() => session.codec.serialize(dump(state))));
+      if (this.#hasReadPersonal) return void this.#warnOfPersonal();
       if (isFaithful(state, this.#load(payload))) return payload;
     } catch (error) {
       why = `can't be dumped and loaded (${causeOf(error)})`;
@@ -206,7 +219,7 @@ export class SnapshotCache<S> {
 
   #load(payload: Buffer): S {
     const json = JSON.parse(payload.toString());
-    return this.options.load ? this.options.load(json) : json;
+    return this.watching(() => (this.options.load ? this.options.load(json) : json));
   }
 }
 

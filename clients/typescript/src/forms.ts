@@ -55,6 +55,13 @@ export function formsIn(bytes: string | Buffer, { readings }: Count): Scan | und
   const forms = fields.map(({ subject, content }) => readingOf(subject, content === "null"));
   if (forms.sort().join() === readings.sort().join()) return found;
   if (!readings.length) throw strayName();
+  const nulls = (names: string[]) => names.filter((name) => !isSubject(name)).length;
+  if (forms.length === readings.length && nulls(forms) > nulls(readings)) {
+    throw refusal(
+      "a personal value would be stored as null, which means forgotten. JSON does that to NaN, Infinity and an " +
+        "invalid Date: convert the value first, or pass null",
+    );
+  }
   throw refusal(
     `personal values were read ${readings.length} times, which doesn't fit the ${forms.length} open forms in the ` +
       'payload. Each must be read once, and be written as the UTF-8 JSON {"$personal": SUBJECT, "value": VALUE}. ' +
@@ -62,22 +69,23 @@ export function formsIn(bytes: string | Buffer, { readings }: Count): Scan | und
   );
 }
 
-/** Turns the sealed fields of parsed JSON into Personal objects, so that no upcaster takes one for forgotten. */
-export function reviveSealed(json: unknown, mark?: Mark): unknown {
-  const errorOf = mark?.errorOf;
-  if (!errorOf) return json;
-  return replaceAll(json, ({ $sealed }) =>
-    typeof $sealed === "string" ? new Personal($sealed.replace(/:.*/s, ""), new Sealed(errorOf)) : undefined,
-  );
-}
-
-/** Turns open forms into Personal objects. If the event has personal fields, the remains of one are an error. */
+/**
+ * Turns open forms into Personal objects, and also the fields that stay sealed. The remains of a form are an error if
+ * the event has personal fields, or if they only lack the value.
+ */
 export function revive(json: unknown, mark?: Mark): unknown {
   return replaceAll(json, (object) => {
+    if (mark?.errorOf && typeof object.$sealed === "string") {
+      return new Personal(object.$sealed.replace(/:.*/s, ""), new Sealed(mark.errorOf));
+    }
     if (!("$personal" in object)) return undefined;
     const { $personal, value } = object;
-    if (isSubject($personal) && value !== undefined && Object.keys(object).length === 2) {
-      return new Personal($personal, value);
+    if (isSubject($personal) && Object.keys(object).length === ("value" in object ? 2 : 1)) {
+      if (value !== undefined) return new Personal($personal, value);
+      throw refusal(
+        "an upcaster or codec has returned an open form without a value: give it one, or null if it is forgotten. " +
+          "Don't spread or clone a Personal",
+      );
     }
     if (mark) throw strayName();
     return undefined;

@@ -20,6 +20,7 @@ import type { Limits, RequestOptions, Session } from "./session.js";
 const PIPELINE_KEYS_MAX = 1000;
 const KEY_FIELDS = ["FIELDS", 2, "event_name", "payload"];
 const MISSING = "is missing";
+const LOCKED = "fits none of the client's secrets";
 
 /** A subject's key, null if the subject is forgotten, or else why there is none. */
 export type Found = Key | null | string | RefusedError;
@@ -45,12 +46,15 @@ export class Keyring {
     return this.secrets?.isEmpty === false;
   }
 
-  /** Turns the payloads with open forms among a commit's words into sealed ones. */
-  async seal(words: readonly (Word | Scan)[], requestId: string, limits: Limits): Promise<Word[]> {
+  /**
+   * Turns the payloads with open forms among a commit's words into sealed ones. The `unwrapped` subjects, whose values
+   * a downcast stores plain, need neither a key nor a secret, but must be known not to be forgotten.
+   */
+  async seal(words: readonly (Word | Scan)[], unwrapped: string[], requestId: string, limits: Limits): Promise<Word[]> {
     const fields = words.flatMap((word) => (word instanceof Scan ? word.fields : []));
     const subjects = new Set(fields.filter(({ content }) => content !== "null").map(({ subject }) => subject));
     if (subjects.size && !this.hasSecret) throw refusal("personal fields need a client with a secret in `secrets`");
-    const keys = await this.#keysForWriting([...subjects], limits);
+    const keys = await this.#keysForWriting([...subjects], unwrapped, limits);
     let number = 0;
     const sealed = (found: Scan) =>
       found.replacing(({ subject, content }) => {
@@ -82,10 +86,11 @@ export class Keyring {
   }
 
   /** A key that is created is read again, because another writer's may have won. */
-  async #keysForWriting(subjects: string[], limits: Limits): Promise<Map<string, Found>> {
-    const keys = await this.#read(subjects, limits);
+  async #keysForWriting(subjects: string[], unwrapped: string[], limits: Limits): Promise<Map<string, Found>> {
+    const keys = await this.#read([...new Set([...subjects, ...unwrapped])], limits);
     const missing = subjects.filter((subject) => keys.get(subject) === MISSING);
-    for (const [subject, found] of keys) if (found !== MISSING) requireKey(subject, found);
+    for (const [subject, found] of keys) if (found !== MISSING && found !== LOCKED) requireKey(subject, found);
+    for (const subject of subjects) if (keys.get(subject) === LOCKED) requireKey(subject, LOCKED);
     // An unused key does no harm, so its request puts the call in no doubt.
     const creations = missing.map((one) => this.create(one, { key: this.secrets?.makeKey(one) }, limits));
     await Promise.all(creations).catch(asKeyOutage);
@@ -124,7 +129,7 @@ export class Keyring {
     const json = parse(Buffer.from(payload));
     if (isRecord(json) && !Object.keys(json).length) return null;
     if (!isRecord(json) || typeof json.key !== "string") return "is malformed";
-    return this.secrets?.openKey(subject, json.key) ?? "fits none of the client's secrets";
+    return this.secrets?.openKey(subject, json.key) ?? LOCKED;
   }
 }
 

@@ -31,7 +31,8 @@ export function openedPayload(
     if (!field.isSealed || staysSealed) return undefined;
     return `{"$personal":"${field.subject}","value":${jsonOf(field, keyed?.keys.get(field.subject))}}`;
   });
-  const errorOf = () => new DecodingError(event, "a personal field is sealed, because `secrets` is empty");
+  const errorOf = () =>
+    new DecodingError(event, "a personal field is sealed, because `secrets` is empty: give the client a secret");
   return marked(Buffer.from(text), staysSealed ? { errorOf } : {});
 }
 

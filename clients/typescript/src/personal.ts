@@ -9,6 +9,7 @@
 
 import { createHmac, randomBytes } from "node:crypto";
 import { inspect } from "node:util";
+import { refusal } from "./redacting.js";
 
 const SUBJECT = /^[\w.{}-]{1,128}$/;
 const BRAND = Symbol.for("sierradb.Personal");
@@ -19,12 +20,12 @@ const SHARED = Symbol.for("sierradb.readings");
 export interface Count {
   /** Each reading, as `readingOf` names it. */
   readings: string[];
-  /** A downcast that is declared `plain` has read a value. */
-  isUnwrapped?: boolean;
+  /** The subjects whose values a downcast that is declared `plain` has read, unless those were null. */
+  unwrapped?: string[];
 }
 
-const globals = globalThis as { [SHARED]?: { count?: Count; salt?: Buffer } };
-globals[SHARED] ??= {};
+const globals = globalThis as { [SHARED]?: { count?: Count; total: number; salt?: Buffer } };
+globals[SHARED] ??= { total: 0 };
 const shared = globals[SHARED];
 
 /** Stands for the value of a field that wasn't decrypted. */
@@ -42,7 +43,7 @@ export class Personal<T = unknown> {
 
   /** The subject has 1 to 128 of `A-Za-z0-9_.-{}`, and is stored plain. A null value means forgotten. */
   constructor(subject: string, value: T | null) {
-    if (value === undefined) throw new TypeError("a personal value can't be undefined: pass null, or omit the field");
+    if (value === undefined) throw refusal("a personal value can't be undefined: pass null, or omit the field");
     this.$personal = checkSubject(subject);
     this.#value = value;
     Object.freeze(Object.defineProperty(this, FINGERPRINT, FINGERPRINT_PROPERTY));
@@ -58,28 +59,39 @@ export class Personal<T = unknown> {
 
   /** Is null once the subject is forgotten. Throws a DecodingError if the field is sealed. */
   get value(): T | null {
-    shared.count?.readings.push(readingOf(this.$personal, this.#value === null));
-    return this.#opened();
+    const held = Personal.#heldBy(this);
+    shared.total++;
+    shared.count?.readings.push(readingOf(this.$personal, held === null));
+    return opened(held);
   }
 
   /** Throws a DecodingError if the field is sealed. */
   get isForgotten(): boolean {
-    return this.#opened() === null;
+    return opened(Personal.#heldBy(this)) === null;
   }
 
   /** Tells whether the field was read with `secrets: []`, which decrypts nothing. */
   get isSealed(): boolean {
-    return this.#value instanceof Sealed;
+    return Personal.#heldBy(this) instanceof Sealed;
   }
 
   toString(): string {
     return `Personal(${this.$personal})`;
   }
 
-  #opened(): T | null {
-    if (this.#value instanceof Sealed) throw this.#value.errorOf();
-    return this.#value;
+  /** A deep clone, as lodash makes one, has the class but not the private field. */
+  static #heldBy<T>(personal: Personal<T>): T | null | Sealed {
+    if (#value in personal) return personal.#value;
+    throw refusal(
+      "a clone or proxy of a Personal has no value: keep the Personal itself, which is immutable, as with " +
+        "cloneDeepWith(data, (it) => (it instanceof Personal ? it : undefined))",
+    );
   }
+}
+
+function opened<T>(held: T | Sealed): T {
+  if (held instanceof Sealed) throw held.errorOf();
+  return held;
 }
 
 Object.defineProperties(Personal.prototype, {
@@ -110,7 +122,7 @@ export function isSubject(text: unknown): text is string {
 /** The error doesn't quote the text, which may be a value in the wrong place. */
 export function checkSubject(text: string): string {
   if (isSubject(text)) return text;
-  throw new TypeError("a subject must be a string of 1 to 128 letters, digits or characters of _.-{}, such as an id");
+  throw refusal("a subject must be a string of 1 to 128 letters, digits or characters of _.-{}, such as an id");
 }
 
 /** Names a reading, or the open form that it must yield. A value that is serialised as null thus fits no reading. */
@@ -131,7 +143,14 @@ export function counting<T>(count: Count | undefined, work: () => T): T {
 
 /** Reads a value for a check of the library, which doesn't count. */
 export function peek(personal: Personal): unknown {
-  return counting(undefined, () => personal.value);
+  const value = counting(undefined, () => personal.value);
+  shared.total--;
+  return value;
+}
+
+/** Returns the number of all readings in this process. Synchronous code has read a value if this has risen. */
+export function totalReadings(): number {
+  return shared.total;
 }
 
 /** Calls a downcast that may store values plain. */
@@ -140,6 +159,8 @@ export function unwrapping<T>(downcast: () => T): T {
   try {
     return counting(own, downcast);
   } finally {
-    if (shared.count && own.readings.length) shared.count.isUnwrapped = true;
+    const { count } = shared;
+    // The name of a reading is its subject, unless the value was null.
+    if (count && own.readings.length) count.unwrapped = own.readings.filter(isSubject).concat(count.unwrapped ?? []);
   }
 }

@@ -14,6 +14,7 @@ const [QUOTE, BACKSLASH, COLON, COMMA, OPEN_BRACE, CLOSE_BRACE, OPEN_BRACKET, CL
   Buffer.from('"\\:,{}[]$');
 // Each pattern matches all spellings of its names, whose letters may be escaped.
 const FIELD_NAMES = /\$personal|\$sealed|\\u00[2-7]/;
+const SUBJECT_NAME = /"subject"|\\u00[67]/;
 const VERSION_NAME = /sealed_version|\\u00[2-7]/;
 
 export interface Field {
@@ -72,10 +73,24 @@ export function scan(bytes: string | Buffer): Scan | undefined {
   const fields: Field[] = [];
   visitObjects(text, (object) => {
     if (!object.members.some(({ name }) => name === "$personal" || name === "$sealed")) return;
-    if ((fields.at(-1)?.start ?? -1) > object.start) throw refusal("a personal field can't be within another");
+    if ((fields.at(-1)?.start ?? -1) > object.start) {
+      throw refusal("a personal field can't be within another: put the two side by side");
+    }
     fields.push(fieldOf(text, object));
   });
   return fields.length ? new Scan(text, fields) : undefined;
+}
+
+/** Tells whether an object has exactly the members `subject`, which is a valid one, and `value`. */
+export function hasLookalike(bytes: string | Buffer): boolean {
+  const text = jsonMatching(SUBJECT_NAME, bytes);
+  if (text === undefined) return false;
+  let isFound = false;
+  visitObjects(text, ({ members }) => {
+    if (members.length !== 2 || !jsonOf(text, members, "value")) return;
+    isFound ||= isSubject(stringIn(jsonOf(text, members, "subject")));
+  });
+  return isFound;
 }
 
 /** Tells whether metadata may have `sealed_version`, at less cost than parsing it. */
@@ -116,20 +131,22 @@ function mayHaveName(bytes: string | Buffer): boolean {
 }
 
 function fieldOf(text: string, { members, start, end }: JsonObject): Field {
-  const jsonOf = (wanted: string) => {
-    const member = members.find(({ name }) => name === wanted);
-    return member ? text.slice(member.valueStart, member.end).trim() : "";
-  };
   if (members.length === 1) {
-    const sealed = stringIn(jsonOf("$sealed")) ?? "";
+    const sealed = stringIn(jsonOf(text, members, "$sealed")) ?? "";
     const colon = sealed.indexOf(":");
     const subject = sealed.slice(0, Math.max(colon, 0));
     if (isSubject(subject)) return { subject, isSealed: true, content: sealed.slice(colon + 1), start, end };
   } else if (members.length === 2) {
-    const [subject, content] = [stringIn(jsonOf("$personal")), jsonOf("value")];
+    const [subject, content] = [stringIn(jsonOf(text, members, "$personal")), jsonOf(text, members, "value")];
     if (isSubject(subject) && content) return { subject, isSealed: false, content, start, end };
   }
   throw strayName();
+}
+
+/** Returns the JSON of a member's value, which is empty if there is no such member. */
+function jsonOf(text: string, members: Member[], wanted: string): string {
+  const member = members.find(({ name }) => name === wanted);
+  return member ? text.slice(member.valueStart, member.end).trim() : "";
 }
 
 /** Returns the text of the bytes if it matches the pattern, and is JSON. */

@@ -36,6 +36,9 @@ export type Decided<E extends EventType = EventType> = NewEvent<E> | readonly Ne
 
 export type Read = Omit<Loaded, "rows"> & { events: RecordedEvent[] };
 
+/** Calls a step of a fold that runs the application's code, as decoding does. */
+type Watch = <T>(step: () => T) => T;
+
 /** The view of one try. It collects the guards of what is read. */
 export class GuardedView implements View {
   readonly #versions = new Map<string, number>();
@@ -73,32 +76,33 @@ export class GuardedView implements View {
     }
     const cache =
       snapshots && "session" in this.loader ? new SnapshotCache(this.loader, `${source}`, fold, snapshots) : undefined;
+    const watch: Watch = (step) => (cache ? cache.watching(step) : step());
     const apply = (start: S, read: Read) => {
       if (String(read.state.start) === "trimmed") {
         throw new MissingEventsError(`${source} is trimmed, so its state can't be folded from its events`);
       }
       this.codec.refuseUnknown(read.events);
-      return read.events.reduce((state, event) => evolve(state, event), start);
+      return watch(() => read.events.reduce((state, event) => evolve(state, event), start));
     };
     const foldAll = async (): Promise<[S, Read]> => {
-      const read = await this.#read(source);
-      return [apply(initialState(), read), read];
+      const read = await this.#read(source, undefined, watch);
+      return [apply(watch(initialState), read), read];
     };
-    const resumed = await cache?.resume((version) => this.#readFrom(source, version), apply);
+    const resumed = await cache?.resume((version) => this.#readFrom(source, version, watch), apply);
     const [folded, read] = resumed ?? (await foldAll());
     return !cache || (await cache.offer(folded, read)) ? folded : (await foldAll())[0];
   }
 
-  #readFrom(stream: Source, version: number): Promise<Read> {
-    return this.#read(stream, version ? BigInt(version - 1) : undefined);
+  #readFrom(stream: Source, version: number, watch?: Watch): Promise<Read> {
+    return this.#read(stream, version ? BigInt(version - 1) : undefined, watch);
   }
 
-  async #read(source: Source, after?: bigint): Promise<Read> {
+  async #read(source: Source, after?: bigint, watch: Watch = (step) => step()): Promise<Read> {
     if (typeof source === "string" && source.startsWith("$")) {
       throw new TypeError(`no append can be conditional on ${source}: read a stream or a query`);
     }
     const { rows, last, state, token } = await this.loader.load(source, after);
-    const events = rows.map((row) => this.codec.decode(row, source));
+    const events = watch(() => rows.map((row) => this.codec.decode(row, source)));
     if (typeof source === "string") {
       // Without events, the stream ends at or before `after`, although its state may be of a later moment.
       const version = events.at(-1)?.version ?? Math.min(state.last ?? EMPTY, Number(after ?? EMPTY));

@@ -15,10 +15,12 @@ import {
   type ClientOptions,
   type Codec,
   DecodingError,
+  ForgottenError,
   jsonCodec,
   Personal,
   type Schema,
 } from "../src/index.js";
+import { snapshotStreamOf } from "../src/keys.js";
 import { given, givenWith, type TemporaryNode, temporaryNode } from "../src/testing.js";
 import { Drawing } from "./drawing.js";
 
@@ -71,6 +73,11 @@ describe("personal fields", () => {
     const logger = { warn() {}, error() {} };
     clients.push(new Client(node.url, { secrets, timeoutMs: 120_000, logger, ...options }));
     return clients.at(-1) as Client;
+  };
+  const listening = (options: ClientOptions = {}) => {
+    const warnings: string[] = [];
+    const logger = { warn: (text: string) => void warnings.push(text), error() {} };
+    return { db: connect({ ...options, logger }), warnings };
   };
   const first = async (db: Client, stream: string) => (await db.read(stream).next()).value;
   before(async () => {
@@ -260,6 +267,143 @@ describe("personal fields", () => {
       match(`${warnings[schema]}`, /with personal fields/);
     }
     equal(await first(db, "$ce-folded"), undefined);
+  });
+
+  it("keep a state out of snapshots if any step of its fold reads a value", async () => {
+    const upcasting = (upcaster: (json: Json) => unknown) => ({ upcasters: [upcaster], writes: { version: 2 } });
+    const evolve = (_: unknown, { data }: Json) => data.value ?? data;
+    const cases: Record<string, [Schema<Json>, object?]> = {
+      upcaster: [upcasting(ann)],
+      form: [upcasting((value) => ({ $personal: "ann", value }))],
+      parse: [{ parse: ann }],
+      unwrapping: [{ parse: () => ann().value }],
+      closure: [{}, { evolve: () => ann().value }],
+      initial: [{}, { initialState: () => ann().value, evolve: (state: unknown) => state }],
+      unread: [upcasting(ann), { evolve: () => 1 }],
+    };
+    // The folds run at once, and the readings of the others must not cost the last one its snapshot.
+    const folds = Object.entries(cases).map(async ([name, [schema, steps]]) => {
+      const [stream, { db, warnings }] = [`steps-${name}`, listening({ codec: codecOf(schema) })];
+      await connect().append(placed(VALUE, stream));
+      const fold = { initialState: () => 0, evolve, snapshots: { schema: "s", every: 1 }, ...steps };
+      for (const _ of [1, 2]) await db.decide(async (view) => void (await view.fold(stream, fold)));
+      const stored = await first(connect(), snapshotStreamOf(stream) as string);
+      deepEqual([stored?.data, warnings.length], name === "unread" ? [1, 0] : [undefined, 1], name);
+    });
+    await Promise.all(folds);
+  });
+
+  it("aren't stored by a plain downcast once their subject is forgotten, with or without a secret", async () => {
+    const writes = { version: 1, plain: true, downcast: (to: Personal) => [to.value] };
+    const codec = codecOf({ upcasters: [(json) => json], writes });
+    for (const [index, own] of [secrets, [], undefined].entries()) {
+      const [subject, db] = [`plain${index}`, connect({ codec, checks: false, secrets: own })];
+      const event = placed(new Personal(subject, VALUE), subject);
+      await db.append(event);
+      equal(await first(db, `sealkey-${subject}`), undefined);
+      await connect().append(event);
+      await db.append(event);
+      await db.forget(subject);
+      await rejects(db.append(event), ForgottenError);
+      await rejects(
+        db.decide(() => event),
+        ForgottenError,
+      );
+      deepEqual((await db.append(placed(new Personal(subject, null), subject))).versions, [3]);
+    }
+  });
+
+  it("are refused in the shape that a validator makes of them, if the client has a secret", async () => {
+    const [db, to] = [connect({ checks: false }), { value: VALUE, subject: "ann" }];
+    const escaped = Buffer.from('{ "s\\u0075bject" : "ann", "value": null }');
+    for (const event of [placed([{ to }, ann()]), placed(escaped), { ...placed(1), metadata: { to } }]) {
+      await rejects(db.append(event), (error) => isRefusal(error) && /a further member/.test(`${error}`));
+    }
+    const genuine = [{ ...to, id: 1 }, { ...to, subject: "Re: hello" }, new Personal("ann", to), JSON.stringify(to)];
+    await db.append(genuine.map((data) => placed(data, "genuine")));
+    await connect({ secrets: [] }).append(placed(to, "genuine"));
+  });
+
+  it("get one warning for a copy of a value, and one for a Personal within a string", async () => {
+    const [to, copy, lost] = [new Personal("ann", { lines: [VALUE, 'a "b" c d', "Zwolle"] }), /copy/, /serialised/];
+    const cases: [object, RegExp?][] = [
+      [{ data: { to, search: `at ${VALUE.toLowerCase()}` } }, copy],
+      [{ data: { to, search: 'a "b" c d' } }, copy],
+      [{ metadata: { by: VALUE } }, copy],
+      [{ tags: [`street:${VALUE}`] }, copy],
+      [{ stream: VALUE }, copy],
+      [{ data: JSON.stringify({ to }) }, lost],
+      [{ data: Buffer.from("\xff$Personal", "latin1") }, lost],
+      [{ metadata: { by: `${to}` } }, lost],
+      [{ data: { to, again: to, city: "Zwolle", note: new Personal("ann", "$personal") } }],
+    ];
+    for (const [parts, wanted] of cases) {
+      const [{ db, warnings }, event] = [listening(), { ...placed({ to }, "traces"), ...parts }];
+      await db.append([event, event]);
+      equal(warnings.length, wanted ? 1 : 0, inspect(parts));
+      if (wanted) ok(wanted.test(`${warnings}`) && !/quince/i.test(`${warnings}`), `${warnings}`);
+    }
+    const { db, warnings } = listening({ secrets: [] });
+    await db.append(placed(`${to}`, "traces"));
+    deepEqual(warnings, []);
+  });
+
+  it("don't print in an upcaster, which can't drop a value in silence", async () => {
+    await connect().append([placed({ to: ann() }, "upcast-sealed"), placed({}, "upcast-plain")]);
+    const read = (stream: string, step: (json: Json) => unknown) =>
+      first(connect({ upcasters: { Placed: [step] } }), stream);
+    ok(!(await read("upcast-sealed", printed)).data.includes("Quince"));
+    const { data } = await read("upcast-sealed", ({ to }) => ({ ...to, value: [to.value] }));
+    deepEqual(data, new Personal("ann", [VALUE]));
+    for (const stream of ["upcast-sealed", "upcast-plain"]) {
+      for (const form of [{ $personal: "ann" }, { $personal: "ann", value: undefined }]) {
+        const event = await read(stream, () => ({ to: form }));
+        throws(() => event.data, /DecodingError.*without a value/);
+      }
+    }
+  });
+
+  it("are refused with advice for a clone, NaN, and a secret of equal bytes", async () => {
+    const clone = Object.assign(Object.create(Personal.prototype), ann()); // as lodash's cloneDeep makes it
+    for (const db of [connect({ checks: false }), connect({ codec: codecOf({}) })]) {
+      await rejects(db.append(placed({ clone })), /a clone or proxy of a Personal has no value/);
+      await rejects(db.append(placed(new Personal("ann", Number.NaN))), /would be stored as null/);
+    }
+    throws(() => connect({ secrets: [...secrets, Buffer.alloc(32, 7)] }), /equal bytes/);
+  });
+
+  it("are demanded at the paths that a schema declares, when writing and reading", async () => {
+    const personal = ["email", "lines.*.to"];
+    const db = connect({ codec: codecOf({ personal }), checks: false });
+    const sound = [{ email: ann(), lines: [{ to: ann() }, {}] }, { email: null, lines: { a: { to: ann() } } }, {}];
+    for (const [index, data] of sound.entries()) {
+      await db.append(placed(data, `declared-${index}`));
+      deepEqual((await first(db, `declared-${index}`)).data, data);
+    }
+    const plain = [
+      { email: VALUE },
+      { email: "" },
+      { lines: [{}, { to: {} }] },
+      { lines: { [VALUE]: { to: 1 } } },
+      { lines: VALUE },
+      [{ email: VALUE }],
+    ];
+    const isNamed = (error: unknown) => /declared personal/.test(`${error}`) && !printed(error).includes("Quince");
+    for (const [index, data] of plain.entries()) {
+      await rejects(db.append(placed(data)), (error) => error instanceof TypeError && isNamed(error));
+      await connect().append(placed(data, `undeclared-${index}`));
+      const event = await first(db, `undeclared-${index}`);
+      throws(
+        () => event.data,
+        (error) => error instanceof DecodingError && isNamed(error),
+      );
+    }
+    const upcasters = [({ email }: Json) => ({ email: { $personal: "ann", value: email } })];
+    const upcasting = connect({ codec: codecOf({ personal, upcasters, writes: { version: 2 } }) });
+    deepEqual((await first(upcasting, "undeclared-0")).data, { email: ann() });
+    for (const wrong of ["email", [""], ["a..b"], ["lines[*].to"], [1]]) {
+      throws(() => codecOf({ personal: wrong as Json }), /an array of paths/);
+    }
   });
 
   it("give hooks and loggers no text of the application's errors, and callers the error itself", async () => {

@@ -26,7 +26,7 @@ export const codec = jsonCodec<School>({
   Expired: {},
   FeeOverdue: {},
   FeePaid: {},
-  Registered: {},
+  Registered: { personal: ["email"] },
   ForgetRequested: {},
   Forgotten: {},
 });

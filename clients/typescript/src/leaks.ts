@@ -1,0 +1,69 @@
+// Looks for the traces of a personal value that has left its Personal before the event was encoded, where no count of
+// readings can see it. A client with a secret does this for each new event, outside its open forms.
+//
+// An object { subject, value } is refused. The other traces only get a warning, since users' data may have them too.
+
+import { refusal } from "./redacting.js";
+import { hasLookalike, type Scan } from "./scanning.js";
+
+const COPY_BYTES_MIN = 8;
+// These two bounds keep the search for copies linear. A longer string is known by its beginning.
+const STRINGS_MAX = 64;
+const STRING_LENGTH_MAX = 128;
+const PRINTED = /Personal\([\w.{}-]{1,128}\)/;
+
+/** The parts of a new event that are stored plain, except for the payload's `forms`. */
+export interface Parts {
+  payload: string | Buffer;
+  forms?: Scan;
+  metadata: string | Buffer;
+  /** The stream's name and the tags. */
+  names: readonly string[];
+}
+
+/** Returns the warnings for an event, whose texts depend only on its type. */
+export function checkLeaks(type: string, { payload, forms, metadata, names }: Parts): string[] {
+  const outside = forms?.replacing(() => "0") ?? payload;
+  if (hasLookalike(outside) || hasLookalike(metadata)) {
+    throw refusal(
+      `${type} has an object with exactly the members subject and value, which a validator or mapper makes of a ` +
+        "Personal, and which would be stored plain. Pass the Personal itself. A genuine object needs another name " +
+        "or a further member",
+    );
+  }
+  const warnings: string[] = [];
+  const plain = [outside, metadata, ...names].join("\0");
+  if (forms && hasCopy(plain, forms)) {
+    warnings.push(
+      `an event of the type ${type} has a text from a personal value also in its payload, metadata, tags or ` +
+        "stream name, where forget won't erase it: check its constructors, getters and codec for a copy",
+    );
+  }
+  if (/\$personal/i.test(plain) || PRINTED.test(plain)) {
+    warnings.push(
+      `an event of the type ${type} seems to have a Personal that was serialised into a string or bytes, so its ` +
+        "value is lost or stored plain: put the Personal itself into the data",
+    );
+  }
+  return warnings;
+}
+
+function hasCopy(plain: string, forms: Scan): boolean {
+  const text = plain.toUpperCase();
+  return stringsIn(forms).some((string) => {
+    const start = [...string.slice(0, 2 * STRING_LENGTH_MAX)].slice(0, STRING_LENGTH_MAX).join("");
+    return [start, JSON.stringify(start).slice(1, -1)].some((spelling) => text.includes(spelling.toUpperCase()));
+  });
+}
+
+/** Returns the strings to search for, the outermost first. Names are left out, as other objects have them too. */
+function stringsIn({ fields }: Scan): string[] {
+  const strings = new Set<string>();
+  const values: unknown[] = fields.map(({ content }) => JSON.parse(content));
+  for (const value of values) {
+    if (strings.size === STRINGS_MAX) break;
+    if (typeof value === "string" && Buffer.byteLength(value) >= COPY_BYTES_MIN) strings.add(value);
+    else if (typeof value === "object") for (const part of Object.values(value ?? {})) values.push(part);
+  }
+  return [...strings];
+}
