@@ -1,6 +1,8 @@
 /* Filters are read once from the list that travels; events are compared with views into it. A
  * stream's name is matched against all patterns at once, by a binary search among their prefixes.
- * Likewise, each tag of an event is searched for once among the tags of all items.
+ * Likewise, an event's type and each of its tags are searched for once among the words of all
+ * items. Only the items that one of them *triggers* are then tested. An item's triggers are its tag
+ * that the fewest other items share, or all of its names if those are as rare.
  *
  * A pattern's *prefix* is its literal text before the first wildcard. Each sorted prefix has in
  * `shorter` the index of the nearest earlier one that it begins with, or -1. */
@@ -20,9 +22,20 @@
 #define COST_OF_KEY      300u
 #define COST_OF_TAG_BYTE 8u
 
-/* One bit for each entry of a filter's item_tags. */
-struct tag_set {
-    uint64_t words[(QUERY_WORDS_MAX + 63) / 64];
+#define ITEM_WORDS_MAX (2 * QUERY_WORDS_MAX)
+#define NO_WORD        UINT16_MAX
+
+/* Describes a word of an item. Words are numbered by their place in item_names, which item_tags
+ * follows. Of all words with one text, the first in sorted_words is their *representative*. */
+struct filter_link {
+    uint16_t representative;
+    uint16_t uses, first_trigger; /* of a representative: the words with its text */
+    uint16_t item, next_trigger;  /* of a trigger */
+};
+
+/* One bit for each word. */
+struct word_set {
+    uint64_t bits[(ITEM_WORDS_MAX + 63) / 64];
 };
 
 static enum err count_words(struct span list, struct filter *counts);
@@ -31,12 +44,15 @@ static void lay_out(struct filter *filter, const struct filter *counts, struct s
 static void add_word(struct filter *filter, const struct rec_filter_word *word);
 static struct filter_prefix prefix_of(struct span pattern);
 static void sort_prefixes(struct filter *filter);
-static void sort_tags(struct filter *filter);
+static void sort_words(struct filter *filter);
+static void add_triggers(struct filter *filter, uint32_t index);
 static bool hides_deletion(const struct filter *filter, struct span stream, struct span name);
 static bool is_among(const struct span *names, uint32_t count, struct span name);
 static bool matches(const struct filter *filter, struct span stream);
 static bool matches_an_item(const struct filter *filter, const struct filter_event *event);
-static void mark_tag(const struct filter *filter, struct span tag, struct tag_set *present);
+static uint32_t find_word(const struct filter *filter, struct span text);
+static bool fits_item(const struct filter *filter, const struct filter_item *item, uint32_t name,
+                      const struct word_set *tags);
 static bool has_key(const struct filter *filter, const struct filter_event *event);
 
 static bool begins_with(struct span text, struct span prefix)
@@ -49,11 +65,20 @@ static bool is_star(struct span pattern)
     return pattern.len == 1 && pattern.ptr[0] == '*';
 }
 
+static uint32_t word_count(const struct filter *filter)
+{
+    return filter->item_name_count + filter->item_tag_count;
+}
+
+static struct filter_link *link_of(const struct filter *filter, const struct span *word)
+{
+    return &filter->links[word - filter->item_names];
+}
+
 static size_t size_of(const struct filter *counts, struct span list)
 {
-    const size_t texts = counts->name_count + counts->item_name_count + counts->item_tag_count;
-    return sizeof *counts + texts * sizeof(struct span) +
-           counts->item_tag_count * sizeof(struct span *) +
+    return sizeof *counts + (counts->name_count + word_count(counts)) * sizeof(struct span) +
+           word_count(counts) * (sizeof(struct span *) + sizeof(struct filter_link)) +
            counts->item_count * sizeof(struct filter_item) +
            counts->pattern_count * sizeof(struct filter_prefix) + list.len;
 }
@@ -75,7 +100,9 @@ enum err filter_new(struct span list, struct filter **ret_filter)
     while (rec_next_filter_word(&rest, &word) == ERR_OK)
         add_word(filter, &word);
     sort_prefixes(filter);
-    sort_tags(filter);
+    sort_words(filter);
+    for (uint32_t i = 0; i < filter->item_count; i++)
+        add_triggers(filter, i);
     *ret_filter = filter;
     return ERR_OK;
 }
@@ -129,10 +156,11 @@ static void lay_out(struct filter *filter, const struct filter *counts, struct s
     *filter = (struct filter){0};
     filter->item_names = filter->names + counts->name_count;
     filter->item_tags = filter->item_names + counts->item_name_count;
-    filter->sorted_tags = (const struct span **)(filter->item_tags + counts->item_tag_count);
-    filter->items = (struct filter_item *)(filter->sorted_tags + counts->item_tag_count);
+    filter->sorted_words = (const struct span **)(filter->item_tags + counts->item_tag_count);
+    filter->items = (struct filter_item *)(filter->sorted_words + word_count(counts));
     filter->prefixes = (struct filter_prefix *)(filter->items + counts->item_count);
-    uint8_t *bytes = (uint8_t *)(filter->prefixes + counts->pattern_count);
+    filter->links = (struct filter_link *)(filter->prefixes + counts->pattern_count);
+    uint8_t *bytes = (uint8_t *)(filter->links + word_count(counts));
     memcpy(bytes, list.ptr, list.len);
     filter->packed = span_of(bytes, list.len);
 }
@@ -189,16 +217,53 @@ static void sort_prefixes(struct filter *filter)
     }
 }
 
-static int compare_tags(const void *a, const void *b)
+static int compare_words(const void *a, const void *b)
 {
     return span_compare(**(const struct span *const *)a, **(const struct span *const *)b);
 }
 
-static void sort_tags(struct filter *filter)
+static void sort_words(struct filter *filter)
 {
-    for (uint32_t i = 0; i < filter->item_tag_count; i++)
-        filter->sorted_tags[i] = &filter->item_tags[i];
-    qsort((void *)filter->sorted_tags, filter->item_tag_count, sizeof(struct span *), compare_tags);
+    const struct span **sorted = filter->sorted_words;
+    for (uint32_t i = 0; i < word_count(filter); i++)
+        sorted[i] = &filter->item_names[i];
+    qsort((void *)sorted, word_count(filter), sizeof(struct span *), compare_words);
+    for (uint32_t i = 0, first = 0; i < word_count(filter); i++) {
+        first = i == 0 || span_equal(*sorted[i], *sorted[first]) ? first : i;
+        *link_of(filter, sorted[i]) =
+            (struct filter_link){.representative = (uint16_t)(sorted[first] - filter->item_names),
+                                 .first_trigger = NO_WORD};
+        link_of(filter, sorted[first])->uses++;
+    }
+}
+
+static struct filter_link *representative_of(const struct filter *filter, const struct span *word)
+{
+    return &filter->links[link_of(filter, word)->representative];
+}
+
+static void add_triggers(struct filter *filter, uint32_t index)
+{
+    const struct filter_item *item = &filter->items[index];
+    const struct span *triggers = item->names;
+    uint32_t count = item->name_count, uses = count > 0 ? 0 : UINT32_MAX;
+    for (uint32_t i = 0; i < count; i++)
+        uses = (uint32_t)max_u64(uses, representative_of(filter, &triggers[i])->uses);
+    for (const struct span *tag = item->tags; tag < item->tags + item->tag_count; tag++) {
+        if (representative_of(filter, tag)->uses < uses) {
+            uses = representative_of(filter, tag)->uses;
+            triggers = tag;
+            count = 1;
+        }
+    }
+    for (const struct span *word = triggers; word < triggers + count; word++) {
+        uint16_t *first = &representative_of(filter, word)->first_trigger;
+        if (*first != NO_WORD && filter->links[*first].item == index)
+            continue;
+        link_of(filter, word)->item = (uint16_t)index;
+        link_of(filter, word)->next_trigger = *first;
+        *first = (uint16_t)(word - filter->item_names);
+    }
 }
 
 /* The types let buckets skip all data that has none of them. */
@@ -299,48 +364,62 @@ static bool matches(const struct filter *filter, struct span stream)
     return false;
 }
 
-static bool tag_set_has(const struct tag_set *set, size_t i)
+static bool word_set_has(const struct word_set *set, uint32_t word)
 {
-    return (set->words[i / 64] >> i % 64 & 1) != 0;
+    return (set->bits[word / 64] >> word % 64 & 1) != 0;
 }
 
 static bool matches_an_item(const struct filter *filter, const struct filter_event *event)
 {
-    struct tag_set present = {0};
+    const uint32_t name = filter->item_name_count > 0 ? find_word(filter, event->name) : NO_WORD;
+    uint16_t found[1 + ITEM_WORDS_MAX];
+    uint32_t count = name != NO_WORD;
+    struct word_set tags;
     struct span rest = event->tags, tag;
-    while (filter->item_tag_count > 0 && event_tags_next(&rest, &tag))
-        mark_tag(filter, tag, &present);
-    for (uint32_t i = 0; i < filter->item_count; i++) {
-        const struct filter_item *item = &filter->items[i];
-        const size_t first = (size_t)(item->tags - filter->item_tags);
-        uint32_t had = 0;
-        while (had < item->tag_count && tag_set_has(&present, first + had))
-            had++;
-        if (had == item->tag_count && is_among(item->names, item->name_count, event->name))
-            return true;
+    found[0] = (uint16_t)name;
+    memset(&tags, 0, (word_count(filter) + 63) / 64 * sizeof *tags.bits);
+    while (filter->item_tag_count > 0 && event_tags_next(&rest, &tag)) {
+        const uint32_t word = find_word(filter, tag);
+        if (word != NO_WORD && !word_set_has(&tags, word)) {
+            tags.bits[word / 64] |= 1ULL << word % 64;
+            found[count++] = (uint16_t)word;
+        }
     }
+    const struct filter_link *links = filter->links;
+    for (uint32_t i = 0; i < count; i++)
+        for (uint32_t k = links[found[i]].first_trigger; k != NO_WORD; k = links[k].next_trigger)
+            if (fits_item(filter, &filter->items[links[k].item], name, &tags))
+                return true;
     return false;
 }
 
-/* Marks the tag as present in all items that have it. No entry is marked twice, however often the
- * event has the tag. */
-static void mark_tag(const struct filter *filter, struct span tag, struct tag_set *present)
+/* Returns the representative of the words with this text, or NO_WORD. */
+static uint32_t find_word(const struct filter *filter, struct span text)
 {
-    const struct span *const *sorted = filter->sorted_tags;
-    uint32_t low = 0, high = filter->item_tag_count;
-    while (low < high) {
+    for (uint32_t low = 0, high = word_count(filter); low < high;) {
         const uint32_t middle = low + (high - low) / 2;
-        if (span_compare(*sorted[middle], tag) < 0)
+        const int order = span_compare(*filter->sorted_words[middle], text);
+        if (order == 0)
+            return link_of(filter, filter->sorted_words[middle])->representative;
+        if (order < 0)
             low = middle + 1;
         else
             high = middle;
     }
-    for (; low < filter->item_tag_count && span_equal(*sorted[low], tag); low++) {
-        const size_t i = (size_t)(sorted[low] - filter->item_tags);
-        if (tag_set_has(present, i))
-            return;
-        present->words[i / 64] |= 1ULL << i % 64;
-    }
+    return NO_WORD;
+}
+
+/* `name` and `tags` are the representatives of the event's type and tags. */
+static bool fits_item(const struct filter *filter, const struct filter_item *item, uint32_t name,
+                      const struct word_set *tags)
+{
+    for (uint32_t i = 0; i < item->tag_count; i++)
+        if (!word_set_has(tags, link_of(filter, &item->tags[i])->representative))
+            return false;
+    for (uint32_t i = 0; i < item->name_count; i++)
+        if (link_of(filter, &item->names[i])->representative == name)
+            return true;
+    return item->name_count == 0;
 }
 
 static bool has_key(const struct filter *filter, const struct filter_event *event)

@@ -50,7 +50,8 @@ struct filter {
     uint32_t item_count, item_name_count, item_tag_count; /* the words of all items together */
     struct filter_item *items;
     struct span *item_names, *item_tags; /* all items' words, in the order of the items */
-    const struct span **sorted_tags;     /* pointers into item_tags, sorted by tag */
+    const struct span **sorted_words;    /* pointers to both, sorted by text */
+    struct filter_link *links;           /* one for each of both, private to filter.c */
 
     struct span names[];
 };

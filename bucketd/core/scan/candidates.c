@@ -5,7 +5,7 @@
  *    segment, until they agree on one. Elsewhere a summary may rule those out.
  * 2. Within a segment, the lists of an item's terms take turns in the same way. If the table has
  *    the offsets of one of the item's tags, these are the candidates, and the segment's index isn't
- *    opened.
+ *    opened. The items wait in a heap, so a candidate costs only those that have proposed it.
  *
  * A wrong "no candidate" would let a condition hold. So a table rules a segment out only by an
  * intact page or filter, and its offsets count only in the edition of the segment's file that they
@@ -29,6 +29,7 @@
 struct term {
     uint64_t hash;
     struct term_list list; /* the term's offsets in the current part; count 0: it has none */
+    uint32_t head;         /* the result of the last seek in the list */
 };
 
 /* The state of an item's join across segments. It survives a wait for the disk. */
@@ -171,6 +172,7 @@ void candidates_release(struct candidates *candidates)
 {
     buf_release(&candidates->items);
     buf_release(&candidates->terms);
+    merge_release(&candidates->heads);
 }
 
 enum err candidates_find(struct scans *scans, struct candidates *candidates,
@@ -180,6 +182,7 @@ enum err candidates_find(struct scans *scans, struct candidates *candidates,
     search->stays_in_part |= scans->segments->holed;
     resume(&walk);
     const enum err err = walk_parts(&walk);
+    candidates->has_lists &= err == ERR_OK;
     if (err != ERR_OK)
         return postings_rebuilds(scans, candidates->gap_to.part, err) ? ERR_CHANGED : err;
     search->place = candidates->gap_to;
@@ -190,13 +193,11 @@ enum err candidates_find(struct scans *scans, struct candidates *candidates,
 /* Returns true if a table has given this place as the exact offset of an event. */
 static bool is_in_table(const struct candidates *candidates, struct log_place place)
 {
-    for (uint32_t i = 0; candidates->has_lists && i < candidates->filter->item_count; i++) {
-        const struct item *item = &items_of(candidates)[i];
-        if (item->is_opened && item->has_offsets && item->join.next == place.part &&
-            has_offset(&item->join.hit, place.offset))
-            return true;
-    }
-    return false;
+    if (!candidates->has_lists || merge_count(&candidates->heads) == 0)
+        return false;
+    const struct item *item = &items_of(candidates)[merge_first(&candidates->heads)->source];
+    return item->is_opened && item->has_offsets && item->join.next == place.part &&
+           has_offset(&item->join.hit, place.offset);
 }
 
 /* A search that begins within the known gap continues at its end. Any other one starts a new
@@ -277,7 +278,7 @@ static enum err ask_table(struct walk *walk, struct lookup_table *table, uint32_
     const bool reverse = walk->reverse;
     int64_t first = reverse ? -1 : INT64_MAX;
     bool waits = false;
-    for (uint32_t i = 0; i < candidates->filter->item_count && first != next; i++) {
+    for (uint32_t i = 0; i < candidates->filter->item_count && (waits || first != next); i++) {
         struct item *item = &items_of(candidates)[i];
         waits |= join_tags(walk, table, item, next) == ERR_AGAIN;
         if (waits && pager_is_full(walk->scans->pager))
@@ -417,38 +418,49 @@ static void expect_parts(const struct walk *walk, uint32_t next)
 static enum err search_part(struct walk *walk)
 {
     struct candidates *candidates = walk->candidates;
-    const uint32_t count = candidates->filter->item_count, from = candidates->gap_to.offset;
-    uint32_t first = part_end(walk->reverse);
+    struct merge *heads = &candidates->heads;
+    const uint32_t from = candidates->gap_to.offset;
     bool waits = false;
-    for (uint32_t i = 0; !candidates->has_lists && i < count; i++)
-        items_of(candidates)[i].is_opened = false;
+    if (!candidates->has_lists) {
+        merge_clear(heads);
+        candidates->begun = 0;
+    }
     candidates->has_lists = true;
-    walk->search->cost += count;
-    for (uint32_t i = 0; i < count && first != from; i++) {
+    while (!waits || !pager_is_full(walk->scans->pager)) {
+        const struct merge_entry *first = merge_first(heads);
+        const bool is_behind = first != NULL && first->key <= merge_key(from, walk->reverse);
+        if (!is_behind && candidates->begun == candidates->filter->item_count) {
+            if (!waits)
+                candidates->gap_to.offset = first != NULL ? items_of(candidates)[first->source].head
+                                                          : part_end(walk->reverse);
+            break;
+        }
+        const uint32_t i = is_behind ? first->source : candidates->begun++;
         struct item *item = &items_of(candidates)[i];
+        item->is_opened &= is_behind;
+        if (is_behind)
+            merge_remove_first(heads);
         const enum err err = move_item(walk, item, from);
         waits |= err == ERR_AGAIN;
-        if (err != ERR_OK && !waits)
+        if (waits)
+            continue;
+        if (err != ERR_OK)
             return err;
-        if (waits && pager_is_full(walk->scans->pager))
+        scans_count_lookup(walk->scans);
+        if (item->head != part_end(walk->reverse))
+            merge_add(heads, i, merge_key(item->head, walk->reverse));
+        if (item->head == from)
             break;
-        if (!waits)
-            scans_count_lookup(walk->scans);
-        first = comes_before(walk->reverse, item->head, first) ? item->head : first;
     }
-    if (waits)
-        return ERR_AGAIN;
-    candidates->gap_to.offset = first;
-    return ERR_OK;
+    return waits ? ERR_AGAIN : ERR_OK;
 }
 
 /* Moves the item's head to its next candidate. The head is at or beyond `from` afterwards, whatever
  * the result. */
 static enum err move_item(struct walk *walk, struct item *item, uint32_t from)
 {
-    if (item->is_opened && comes_before(walk->reverse, from, item->head))
-        return ERR_OK;
     item->head = from;
+    walk->search->cost++;
     if (is_spent(walk))
         return ERR_OK;
     enum err err = item->is_opened ? ERR_OK : open_item(walk, item);
@@ -480,6 +492,7 @@ static enum err open_item(struct walk *walk, struct item *item)
         struct term *term = &terms_of(walk->candidates, item)[i];
         walk->search->cost += COST_LOOKUP;
         term->list.count = 0;
+        term->head = part_end(!walk->reverse);
         const enum err err = segments_find_term(segments, part, term->hash, &term->list);
         if (err != ERR_OK && (err != ERR_NOTFOUND || i < item->tag_count))
             return err;
@@ -549,21 +562,22 @@ static enum err seek_union(struct walk *walk, struct term *terms, uint32_t count
 {
     uint32_t first = part_end(walk->reverse);
     for (struct term *term = terms; term < terms + count && first != *offset; term++) {
-        uint32_t found = 0;
         walk->search->cost++;
         if (term->list.count == 0)
             continue;
-        term->list.steps = 1;
-        const enum err err =
-            segments_seek_term(walk->scans->segments, walk->candidates->gap_to.part, &term->list,
-                               *offset, walk->reverse, &found);
-        walk->search->cost += (uint64_t)term->list.steps * COST_STEP;
+        enum err err = ERR_OK;
+        if (!comes_before(walk->reverse, *offset, term->head)) {
+            term->list.steps = 1;
+            err = segments_seek_term(walk->scans->segments, walk->candidates->gap_to.part,
+                                     &term->list, *offset, walk->reverse, &term->head);
+            walk->search->cost += (uint64_t)term->list.steps * COST_STEP;
+        }
         if (err == ERR_NOTFOUND)
             term->list.count = 0;
         else if (err != ERR_OK)
             return err;
-        else if (comes_before(walk->reverse, found, first))
-            first = found;
+        else if (comes_before(walk->reverse, term->head, first))
+            first = term->head;
     }
     if (first == part_end(walk->reverse))
         return ERR_NOTFOUND;

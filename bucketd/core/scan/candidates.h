@@ -10,6 +10,7 @@
 #pragma once
 
 #include "bucketd/core/scan/scan.h"
+#include "common/merge.h"
 #include "proto/filter.h"
 
 /* A zeroed struct is valid. Its memory is reused from one search to the next. */
@@ -27,7 +28,9 @@ struct candidates {
     struct log_place gap_from, gap_to;
     struct log_place bound; /* No event at or beyond this place is wanted. */
 
-    bool has_lists; /* The items' lists are open for the part of gap_to, in this step. */
+    bool has_lists;     /* The next two fields are for the part of gap_to, in this step. */
+    uint32_t begun;     /* The search has looked at the items below this one. */
+    struct merge heads; /* those of them that may have further candidates, by their heads */
 };
 
 struct candidate_search {

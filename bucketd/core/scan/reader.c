@@ -30,6 +30,9 @@
 /* A background reader reads this many events at a time while appends arrive, because its chunks are
  * short then. */
 #define BUSY_READ_EVENTS 128U
+/* Each chunk of a query begins by looking up all of its words. So that it also gets somewhere, it
+ * has the usual budget once more for each so many of them. */
+#define WORDS_PER_BUDGET 256U
 
 static void begin_chunk(struct reader *reader, uint64_t count, uint64_t cost_max);
 static void begin_query(struct scans *scans, struct reader *reader, uint64_t read_cost);
@@ -57,6 +60,10 @@ void reader_begin(struct scans *scans, struct reader *reader, uint64_t count, ui
     begin_chunk(reader, count, min_u64(bytes, UINT64_MAX / FILTER_COST_MAX) * FILTER_COST_MAX);
     if (reader->filter == NULL)
         return;
+    const struct filter *filter = reader->filter;
+    const uint32_t words = filter->item_count + filter->item_name_count + filter->item_tag_count;
+    if (reader->cost_max <= UINT32_MAX)
+        reader->cost_max *= 1 + words / WORDS_PER_BUDGET;
     reader->sees_uncommitted = false;
     begin_query(scans, reader, FILTER_COST_READ);
     pace_begin(scans, reader, gentle);

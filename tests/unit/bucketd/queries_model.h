@@ -1,7 +1,7 @@
 /* The fixture of the tests of queries and conditions: one bucket with tagged events, and a
  * brute-force search that judges its replies. Every event of the model is also noted in `known`.
  *
- * A *question* is a filter: one partition key or any, and up to three items. An event matches an
+ * A *question* is a filter: one partition key or any, and a list of items. An event matches an
  * item if it has all of its tags, and one of its names (event types) if it lists any. read_range
  * compares a query's chunks with the model, and check_condition does so for an append that is
  * refused if any event after a position matches. *Stamped* events store a position. *Narrow terms*
@@ -23,7 +23,7 @@
 #define STREAMS       3U /* per key */
 #define TAGS          12U
 #define NAMES         4U
-#define ITEMS_MAX     3U
+#define ITEMS_MAX     150U
 #define PAYLOAD_BYTES 1600U
 
 /* An event of the model. `tags` has a bit for each tag, and `name` is an index into `names`. */
@@ -242,13 +242,29 @@ static inline struct question invent(uint32_t key)
 {
     struct question question = {.key = key};
     question.item_count = (uint32_t)prng_range(&prng, key == KEYS || prng_below(&prng, 8) > 0,
-                                               prng_range(&prng, 1, ITEMS_MAX));
+                                               prng_range(&prng, 1, 3));
     for (uint32_t i = 0; i < question.item_count; i++) {
         const uint64_t tags = prng_below(&prng, 6) == 0 ? 0 : prng_range(&prng, 1, 2);
         for (uint64_t k = 0; k < tags; k++)
             question.items[i].tags |= 1U << prng_below(&prng, TAGS);
         if (tags == 0 || prng_below(&prng, 3) == 0)
             question.items[i].names = 1U << prng_below(&prng, NAMES) | 1U << (NAMES - 1);
+    }
+    return question;
+}
+
+/* Invents a question with many items, each of which matches few events. */
+static inline struct question invent_wide(uint32_t key)
+{
+    struct question question = {.key = key};
+    question.item_count = (uint32_t)prng_range(&prng, 4, prng_range(&prng, 4, ITEMS_MAX));
+    for (uint32_t i = 0; i < question.item_count; i++) {
+        const uint64_t tags = prng_below(&prng, 50) == 0 ? 0 : prng_range(&prng, 2, 4);
+        for (uint64_t k = 0; k < tags; k++)
+            question.items[i].tags |= 1U << prng_below(&prng, TAGS);
+        if (tags == 0 || prng_below(&prng, 2) == 0)
+            question.items[i].names = (uint32_t)prng_range(&prng, tags == 0 ? 2 : 1, 2) << 2 |
+                                      (tags == 0 ? 0 : (uint32_t)prng_below(&prng, 4));
     }
     return question;
 }
@@ -421,7 +437,8 @@ static inline bool check_condition(const struct question *question, uint64_t aft
 static inline void ask_at_random(unsigned count, bool has_deletions)
 {
     for (unsigned i = 0; i < count; i++) {
-        const struct question question = invent((uint32_t)prng_below(&prng, KEYS + !has_deletions));
+        const uint32_t key = (uint32_t)prng_below(&prng, KEYS + !has_deletions);
+        const struct question question = i % 5 == 4 ? invent_wide(key) : invent(key);
         run->mem->cold = prng_below(&prng, 2) == 0;
         ck_assert(read_range(&question, invent_range()));
         if (question.key < KEYS)

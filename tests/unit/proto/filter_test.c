@@ -229,6 +229,64 @@ START_TEST(any_item_with_one_of_its_names_and_all_of_its_tags)
 }
 END_TEST
 
+/* Draws up to `most` words, with repeats, and returns them as bits. Low ones are more frequent.
+ * Types and tags share their texts. */
+static uint64_t draw_words(struct prng *prng, uint64_t most, struct buf *list,
+                           void (*add_word)(struct buf *, struct span))
+{
+    uint64_t words = 0;
+    for (uint64_t left = prng_range(prng, 0, most); left > 0; left--) {
+        char text[8];
+        const unsigned word = (unsigned)prng_below(prng, prng_range(prng, 1, 64));
+        add_word(list, span_of(text, (size_t)snprintf(text, sizeof text, "w%u", word)));
+        words |= 1ULL << word;
+    }
+    return words;
+}
+
+static void join_tag(struct buf *tags, struct span tag)
+{
+    buf_append(tags, ",", tags->len > 0);
+    buf_append_span(tags, tag);
+}
+
+START_TEST(all_items_at_once_are_as_each_in_turn)
+{
+    enum { ITEMS_MAX = QUERY_WORDS_MAX / 4 };
+    struct prng prng = {.state = 2};
+    unsigned passed = 0, tried = 0;
+    for (unsigned round = 0; round < 600; round++) {
+        uint64_t names[ITEMS_MAX], tags[ITEMS_MAX];
+        const uint64_t count = prng_range(&prng, 1, round % 8 == 0 ? ITEMS_MAX : 12);
+        struct buf list = {0};
+        for (uint64_t i = 0; i < count; i++) {
+            filter_pack_item(&list);
+            do {
+                names[i] = draw_words(&prng, 4, &list, filter_pack_item_name);
+                tags[i] = draw_words(&prng, 4, &list, filter_pack_item_tags);
+            } while (names[i] == 0 && tags[i] == 0);
+        }
+        struct filter *filter = make(&list);
+        for (unsigned k = 0; k < 40; k++, tried++) {
+            list.len = 0;
+            const uint64_t has = draw_words(&prng, 40, &list, join_tag);
+            const unsigned name = (unsigned)prng_below(&prng, prng_range(&prng, 1, 64));
+            char text[8];
+            snprintf(text, sizeof text, "w%u", name);
+            const struct filter_event event = {.name = span_str(text), .tags = buf_span(&list)};
+            bool matches = false;
+            for (uint64_t i = 0; i < count; i++)
+                matches |= (tags[i] & ~has) == 0 && (names[i] == 0 || (names[i] >> name & 1) != 0);
+            ck_assert_msg(filter_fits(filter, &event) == matches, "round %u, event %u", round, k);
+            passed += matches;
+        }
+        buf_release(&list);
+        filter_free(filter);
+    }
+    ck_assert(passed > tried / 10 && passed < tried - tried / 10);
+}
+END_TEST
+
 /* An event with the nil partition key has the key that is derived from its stream's name. As in
  * Redis Cluster, only a hash tag in braces counts if the name has one. */
 START_TEST(a_key_is_the_told_one_or_that_of_the_stream)
@@ -288,6 +346,7 @@ int main(void)
     tcase_add_test(tcase, all_patterns_at_once_are_as_each_in_turn);
     tcase_add_test(tcase, the_cost_grows_with_patterns_and_names);
     tcase_add_test(tcase, any_item_with_one_of_its_names_and_all_of_its_tags);
+    tcase_add_test(tcase, all_items_at_once_are_as_each_in_turn);
     tcase_add_test(tcase, a_key_is_the_told_one_or_that_of_the_stream);
     tcase_add_test(tcase, what_is_refused_of_a_query);
     return run_case(tcase);
