@@ -60,8 +60,9 @@ enum err match_find(struct scans *scans, struct reader *reader, const struct mat
     enum err err = judge_hint(&match, ret_sequence);
     if (err == ERR_NOTFOUND) {
         err = find(&match, ret_sequence);
-        /* Other appends wait for each round trip to the disk. */
-        if (err == ERR_AGAIN && trips >= budget->reads)
+        /* Other appends wait for each round trip to the disk, so these never add up. */
+        if (err == ERR_AGAIN && counts_reads &&
+            trips >= min_u64(budget->reads, MATCH_BUDGET_USUAL.reads))
             err = ERR_FAR;
     }
     pager_end_repeated(scans->pager);

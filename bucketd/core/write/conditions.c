@@ -13,6 +13,11 @@
 
 #include <inttypes.h>
 
+/* Each further condition adds this part of the usual cost to the budget, and the usual reads. That
+ * pays for a search that finds nothing at once. Otherwise netd would read many cheap conditions,
+ * with a round trip for each. */
+#define FURTHER_PART 128U
+
 static bool are_valid(struct events *events, uint32_t link, const struct msg_append_req *req);
 static void refuse_after(struct events *events, uint32_t link, uint64_t req_id, uint64_t after);
 static enum err find_match(struct events *events, const struct msg_append_req *req,
@@ -31,8 +36,11 @@ bool conditions_check(struct events *events, uint32_t link, const struct msg_app
     for (uint64_t i = 0; rec_next_condition(&list, &condition) == ERR_OK; i++) {
         struct msg_fail_reply refusal = {.condition = i, .label = condition.label};
         const enum err err = find_match(events, req, &condition, &refusal.position);
-        if (err == ERR_NOTFOUND)
+        if (err == ERR_NOTFOUND) {
+            events->append.budget.cost += events->condition_budget.cost / FURTHER_PART;
+            events->append.budget.reads += events->condition_budget.reads;
             continue;
+        }
         if (err == ERR_OK || err == ERR_FAR)
             refuse(events, link, req, refusal, err == ERR_OK ? ERR_CHANGED : ERR_FAR);
         else if (err == ERR_INVALID)
