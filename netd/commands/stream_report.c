@@ -1,6 +1,7 @@
 /* Gathers XINFO STREAM FULL with one question at a time: the stream's ends, its events, its groups,
  * and then the pending events of each group and of each consumer that has some. So the reply is no
- * snapshot: the stream and its groups may change in between.
+ * snapshot: the stream and its groups may change in between. A bucket walks a group's pending
+ * events for each question, so with many consumers they are all listed once, and sorted here.
  *
  * Each step is a callback that takes a bucket's reply and sends the next request, in the order of
  * this file. The reply is built in memory, and is refused once it exceeds network.reply_bytes. */
@@ -12,7 +13,8 @@
 #include "netd/commands/groups/work.h"
 #include "netd/resp/entry.h"
 
-#define COUNT_DEFAULT 10
+#define COUNT_DEFAULT       10
+#define ASKED_CONSUMERS_MAX 16U
 
 struct stream_report {
     uint64_t count; /* the most items of each list */
@@ -25,6 +27,10 @@ struct stream_report {
     struct span consumers;
     struct rec_group_info group;
     struct rec_group_consumer consumer;
+    bool has_listed_all;
+    struct buf listed; /* packed group_pending: those of the group */
+    struct buf held;   /* struct rec_group_pending: views of those that a consumer holds, by name */
+    size_t held_at;    /* the first of them that may be the current consumer's */
 };
 
 static group_starter start;
@@ -34,6 +40,9 @@ static void on_ends(struct request *request);
 static void on_events(struct call *call, const struct msg *reply);
 static void ask_pending(struct group_work *work, uint64_t flags, group_step *answered);
 static bool write_pending(struct group_work *work, bool with_consumer);
+static void write_held(struct group_work *work);
+static void write_delivery(struct group_work *work, const struct rec_group_pending *pending,
+                           bool with_consumer);
 static void write_consumer(struct group_work *work);
 static bool fits(struct group_work *work);
 static void write_last_id(struct buf *out, const char *name, uint64_t count);
@@ -89,6 +98,8 @@ static void release(struct group_work *work)
 {
     buf_release(&work->report->out);
     buf_release(&work->report->described);
+    buf_release(&work->report->listed);
+    buf_release(&work->report->held);
     free(work->report);
 }
 
@@ -204,15 +215,36 @@ static void next_group(struct group_work *work)
     resp_named_number(out, "lag", group->lag);
     resp_named_number(out, "pel-count", group->pending);
     resp_bulk_str(out, "pending");
+    uint64_t holders = 0;
+    for (struct span list = group->consumers;
+         rec_next_group_consumer(&list, &report->consumer) == ERR_OK;)
+        holders += report->consumer.pending > 0;
+    report->has_listed_all = holders > ASKED_CONSUMERS_MAX;
     ask_pending(work, 0, on_group_pending);
+}
+
+static int compare_held(const void *a, const void *b)
+{
+    const struct rec_group_pending *x = a, *y = b;
+    const int order = span_compare(x->consumer, y->consumer);
+    return order != 0 ? order : (x->number > y->number) - (x->number < y->number);
 }
 
 static void on_group_pending(struct group_work *work)
 {
     struct stream_report *report = work->report;
+    struct rec_group_pending pending;
     uint64_t count = 0;
     if (!write_pending(work, true))
         return;
+    report->listed.len = report->held.len = report->held_at = 0;
+    buf_append_span(&report->listed, group_answer(work, 0)->found);
+    for (struct span list = buf_span(&report->listed);
+         report->has_listed_all && rec_next_group_pending(&list, &pending) == ERR_OK;)
+        if (pending.held)
+            BUF_PUSH(struct rec_group_pending, &report->held, pending);
+    if (report->held.len > 0)
+        qsort(report->held.ptr, report->held.len / sizeof pending, sizeof pending, compare_held);
     report->consumers = report->group.consumers;
     for (struct span list = report->consumers;
          rec_next_group_consumer(&list, &report->consumer) == ERR_OK;)
@@ -222,16 +254,21 @@ static void on_group_pending(struct group_work *work)
     next_consumer(work);
 }
 
+/* The group's own list lacks the parked events. */
 static void next_consumer(struct group_work *work)
 {
     struct stream_report *report = work->report;
     while (rec_next_group_consumer(&report->consumers, &report->consumer) == ERR_OK) {
         write_consumer(work);
-        if (report->consumer.pending > 0) {
+        if (report->consumer.pending == 0) {
+            resp_array(&report->out, 0);
+        } else if (report->has_listed_all &&
+                   !span_equal(report->consumer.name, span_str(GROUP_PARKED))) {
+            write_held(work);
+        } else {
             ask_pending(work, GROUP_OWN, on_consumer_pending);
             return;
         }
-        resp_array(&report->out, 0);
     }
     if (fits(work))
         next_group(work);
@@ -253,7 +290,7 @@ static void ask_pending(struct group_work *work, uint64_t flags, group_step *ans
     work->req.flags = flags;
     work->req.group = report->group.group;
     work->req.consumer = (flags & GROUP_OWN) != 0 ? report->consumer.name : (struct span){0};
-    work->req.count = report->count;
+    work->req.count = flags == 0 && report->has_listed_all ? INT64_MAX : report->count;
     work->req.places = buf_span(&work->packed);
     group_ask(work, answered);
 }
@@ -264,24 +301,50 @@ static bool write_pending(struct group_work *work, bool with_consumer)
 {
     struct buf *out = &work->report->out;
     struct rec_group_pending pending;
-    uint64_t outcome, count = 0, now_ms = services_wall_ms(work->request->services);
+    uint64_t outcome, count = 0;
     if (!group_outcome(work, &outcome)) {
         group_end(work);
         return false;
     }
     struct span found = group_answer(work, 0)->found;
-    for (struct span list = found; rec_next_group_pending(&list, &pending) == ERR_OK;)
+    for (struct span list = found;
+         count < work->report->count && rec_next_group_pending(&list, &pending) == ERR_OK;)
         count++;
     resp_array(out, count);
-    while (rec_next_group_pending(&found, &pending) == ERR_OK) {
-        resp_array(out, 3 + with_consumer);
-        reply_entry_id(out, pending.number);
-        if (with_consumer)
-            resp_bulk(out, pending.consumer);
-        resp_number(out, pending.held ? (int64_t)(now_ms - pending.idle_ms) : 0);
-        resp_number(out, (int64_t)pending.deliveries);
-    }
+    for (; count > 0 && rec_next_group_pending(&found, &pending) == ERR_OK; count--)
+        write_delivery(work, &pending, with_consumer);
     return fits(work);
+}
+
+/* Writes the current consumer's events from the group's list. The consumers come by name, too. */
+static void write_held(struct group_work *work)
+{
+    struct stream_report *report = work->report;
+    const struct rec_group_pending *held = BUF_ITEMS(struct rec_group_pending, &report->held);
+    const size_t end = BUF_COUNT(struct rec_group_pending, &report->held);
+    size_t at = report->held_at, count = 0;
+    while (at < end && span_compare(held[at].consumer, report->consumer.name) < 0)
+        at++;
+    while (at + count < end && count < report->count &&
+           span_equal(held[at + count].consumer, report->consumer.name))
+        count++;
+    report->held_at = at;
+    resp_array(&report->out, count);
+    for (size_t i = 0; i < count; i++)
+        write_delivery(work, &held[at + i], false);
+}
+
+static void write_delivery(struct group_work *work, const struct rec_group_pending *pending,
+                           bool with_consumer)
+{
+    struct buf *out = &work->report->out;
+    const uint64_t now_ms = services_wall_ms(work->request->services);
+    resp_array(out, 3 + with_consumer);
+    reply_entry_id(out, pending->number);
+    if (with_consumer)
+        resp_bulk(out, pending->consumer);
+    resp_number(out, pending->held ? (int64_t)(now_ms - pending->idle_ms) : 0);
+    resp_number(out, (int64_t)pending->deliveries);
 }
 
 /* Writes a consumer's fields, up to the list of its pending events. `inactive` is a duration plus
