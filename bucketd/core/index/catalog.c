@@ -273,6 +273,7 @@ void segments_replace(struct segments *segments, uint64_t number, struct index *
     }
     segments_forget_files(segments, number);
     segments->moves++;
+    segments->may_have_trims = true;
     ASSERT(behind < segments->count); /* the open one isn't replaced */
     segments->list[first] = (struct segment){
         .number = number,
@@ -496,6 +497,8 @@ static void rebuild_cut(void *ctx, uint64_t from_idx)
 static bool has_files(struct segments *segments, struct segment *segment,
                       const struct segment_inventory *found)
 {
+    segments->may_have_trims |= found->is_stray || found->origin == ORIGIN_FOREIGN ||
+                                !found->has_counts || found->counts.has_trims;
     if (found->is_stray)
         return false;
     if (found->has_edition) {

@@ -89,6 +89,7 @@ struct segments {
     bool holed;           /* some part has hole_before */
     bool is_serving;      /* the start has ended */
     bool lacks_data;      /* some segment has only its index */
+    bool may_have_trims;  /* some segment that the start has found, or a replaced one, may */
     struct buf recovered; /* struct recovered_entry: what a cut found in recovery may take back */
     struct segment_start *starts; /* SEGMENT_STARTS that were read last, by hash; NULL: none yet */
 };

@@ -113,6 +113,7 @@ enum err index_open(struct disk *disk, const char *dir, const struct format_salt
 /* What a start needs of a segment's index: it reads the head of one file. Errors as above. */
 struct index_counts {
     uint32_t begun, terms; /* as index_begun and index_term_count */
+    bool has_trims;
 };
 enum err index_peek(struct disk *disk, const struct format_salt *salt,
                     struct index_counts *ret_counts) MUST_CHECK;

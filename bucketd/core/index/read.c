@@ -80,7 +80,8 @@ enum err index_peek(struct disk *disk, const struct format_salt *salt,
     const enum err err = index_file_peek(&file, INDEX_STREAMS, disk, path, salt);
     if (err != ERR_OK)
         return err;
-    *ret_counts = (struct index_counts){file.header.begun, file.header.terms};
+    *ret_counts = (struct index_counts){file.header.begun, file.header.terms,
+                                        file.header.version == INDEX_VERSION_TRIMMED};
     index_file_release(&file);
     return ERR_OK;
 }

@@ -146,7 +146,9 @@ static void begin_pass(struct reclaim *reclaim)
     }
     /* A heritage alone must not cost a store that never deletes its quarantined logs. */
     reclaim->removes_aside = reclaim->erases && deletions_are_used(deletions);
-    reclaim->trims = deletions->rises != reclaim->rises;
+    const struct segments *segments = reclaim->config.segments;
+    reclaim->trims = deletions->rises != reclaim->rises &&
+                     (deletions->has_any || segments->may_have_trims || segments->holed);
     reclaim->failed = deletions_are_known(deletions) ? ERR_OK : ERR_CORRUPT;
     reclaim->disk_id = wal_disk_id(wal);
     const bool large = wal_durable(wal).offset >= reclaim->wal.segment_bytes / LEFT_PART;
@@ -182,7 +184,7 @@ static void begin_scope(struct reclaim *reclaim)
     if (reclaim->minds_tags)
         from = min_u64(from, done->minds_tags ? done->uncut : 0);
     scope_begin(&reclaim->scope, &deletions->touched, from);
-    if (reclaim->minds_tags || reclaim->rises == UINT64_MAX)
+    if (reclaim->minds_tags || (reclaim->trims && reclaim->rises == UINT64_MAX))
         scope_find_trims(&reclaim->scope, reclaim->end);
 
     if (reclaim->trims)

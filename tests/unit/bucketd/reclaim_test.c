@@ -614,6 +614,53 @@ START_TEST(following_a_stream_through_cold_segments_never_blocks)
 }
 END_TEST
 
+START_TEST(the_round_after_a_start_plans_nothing_without_a_deletion)
+{
+    struct bucket_run *run = open_filled();
+    const uint64_t segments = bucket_run_segments(run);
+    restart(run);
+    run->index_opens = 0;
+    ck_assert_ptr_null(mem_disk_bytes(run->mem, "segments/erased"));
+    let_pass(run, QUIET_NS);
+    ck_assert_ptr_nonnull(mem_disk_bytes(run->mem, "segments/erased"));
+    ck_assert_uint_eq(run->index_opens, 0);
+    ck_assert_uint_eq(bucket_run_segments(run), segments);
+
+    /* The first deletion's round reaches the segments that this one has left out. */
+    delete_in(run, "a", DELETION_KEEP, 0);
+    delete_in(run, "b", DELETION_KEEP, 0);
+    let_pass(run, QUIET_NS);
+    ck_assert(!is_on_disk(run, 0));
+    bucket_run_free(run);
+}
+END_TEST
+
+/* A trim by an append isn't in `$deletions`, and older versions wrote no segments/erased.any. Only
+ * the newest segment's entries show it then, or in case 1 a sealed segment's index. */
+START_TEST(the_round_after_a_start_finds_a_trim_by_an_append)
+{
+    struct bucket_run *run = open_filled();
+    for (const char *const *stream = (const char *[]){"a", "b", NULL}; *stream != NULL; stream++) {
+        const struct rec_new_event event = {.stream = span_str(*stream), .name = span_str("e")};
+        const struct rec_deletion_ask trim = {.kind = DELETION_KEEP,
+                                              .partition_key = bucket_run_key(0),
+                                              .stream = event.stream,
+                                              .number = 1};
+        ck_assert_int_eq(store(run, bucket_run_key(0), run->appended++, event, &trim).tag,
+                         TAG_append_reply);
+    }
+    for (unsigned i = 0; _i == 1 && i < 30; i++)
+        append(run, "c");
+    bucket_run_close(run);
+    ck_assert_int_eq(run->mem->disk.ops->unlink(&run->mem->disk, "segments/erased.any"), ERR_OK);
+    bucket_run_open(run);
+    ck_assert(is_on_disk(run, 0) && run->bucket->deletions.has_any == (_i == 0));
+    let_pass(run, QUIET_NS);
+    ck_assert(!is_on_disk(run, 0));
+    bucket_run_free(run);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("reclaim");
@@ -635,5 +682,7 @@ int main(void)
     tcase_add_test(tcase, a_new_file_is_another_edition_of_the_same_segment);
     tcase_add_loop_test(tcase, a_replica_leaves_a_corrupt_segment_to_the_repair_and_goes_on, 0, 2);
     tcase_add_test(tcase, following_a_stream_through_cold_segments_never_blocks);
+    tcase_add_test(tcase, the_round_after_a_start_plans_nothing_without_a_deletion);
+    tcase_add_loop_test(tcase, the_round_after_a_start_finds_a_trim_by_an_append, 0, 2);
     return run_case(tcase);
 }
