@@ -3,7 +3,8 @@
 The pause is the longest time between two acknowledgements of any client. It is compared with the pause of a store with
 a tenth of the events. The latency while the node copies is compared with the latency while another node joins it. A
 minute after the switch, the read calls of the buckets for each request are compared with those of a store that had 16
-buckets from the start. Both have cold caches then. Fails if a result misses its threshold.
+buckets from the start. Both have cold caches then, also the kernel's. Fails if a result misses its
+threshold.
 
 The disk needs room for five times --gb."""
 
@@ -90,11 +91,22 @@ def fill(node: ClusterNode, streams: int) -> dict[str, list[str]]:
     }
 
 
+def drop_page_cache(folder: str) -> None:
+    """A page that the kernel lacks takes three read calls instead of one: an attempt, a thread's read, and the wakeup.
+    `fill` has read the very events that are looked up, but a split leaves those files behind."""
+    os.sync()
+    for path in Path(folder).rglob("*"):
+        if path.is_file():
+            with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 def read_calls(cluster: Cluster, requests: dict[str, list[str]]) -> dict[str, float]:
     time.sleep(LATER_S)
     found, path = {}, Path(cluster.base, "requests")
     for kind, lines in requests.items():
         path.write_text("\n".join(lines) + "\n", encoding="ascii")
+        drop_page_cache(cluster.nodes[0].dir)
         before = usage(cluster).reads
         result = bench_load(build_dir(), "once", cluster.nodes[0].port, path, 1, 1, f"{PATIENCE_S // 2}s")
         assert result["done"] == len(lines) and not result["nulls"], result
