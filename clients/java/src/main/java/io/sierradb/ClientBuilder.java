@@ -127,8 +127,16 @@ public final class ClientBuilder {
       throw new IllegalArgumentException(
           "a secret has exactly 32 random bytes: decode its base64 or hex, and use no password");
     }
+    if (secrets.stream().anyMatch(ClientBuilder::hasEqualBytes)) {
+      throw new IllegalArgumentException(
+          "a secret of 32 equal bytes is a placeholder: make one by `openssl rand -hex 32`");
+    }
     this.secrets = secrets.stream().map(byte[]::clone).toList();
     return this;
+  }
+
+  private static boolean hasEqualBytes(byte[] secret) {
+    return Arrays.equals(secret, 1, secret.length, secret, 0, secret.length - 1);
   }
 
   /**

@@ -8,7 +8,10 @@ import java.util.Optional;
  * their schema version, which counts from 1.
  */
 public interface Codec<E> {
-  /** Passes types and bytes through. */
+  /**
+   * Passes types and bytes through. It reads them as they are stored, so personal fields stay
+   * sealed.
+   */
   Codec<Payload> RAW =
       new Codec<>() {
         @Override

@@ -6,6 +6,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Set;
 import java.util.TreeMap;
 import java.util.UUID;
 import java.util.concurrent.CancellationException;
@@ -38,11 +39,16 @@ final class Commit<E> {
   CommandId command;
   boolean retries = true;
 
+  /** The events that haven't been searched for copies of personal fields yet. */
+  final List<Copies> copies = new ArrayList<>();
+
   private final List<NewEvent<? extends E>> events;
   private final List<Guard> guards;
   private final Words clauses = new Words();
   // The payloads whose values aren't sealed yet, by their places in the clauses.
   private final Map<Integer, Encoded> unsealed = new TreeMap<>();
+  // The subjects whose values are stored plain, until they are known not to be forgotten.
+  private final Set<String> unwrapped = new LinkedHashSet<>();
   private boolean isCallersKey;
   private boolean repeatsDoubtfulCall;
 
@@ -72,6 +78,8 @@ final class Commit<E> {
         metadata = metadata.withSchemaVersion(payload.schemaVersion());
       }
       metadata = encoded.marking(metadata);
+      copies.add(new Copies(event, encoded, metadata));
+      unwrapped.addAll(encoded.unwrapped());
       clauses.add("EVENT", event.stream(), payload.type(), payload.bytes());
       if (!encoded.values().isEmpty()) {
         unsealed.put(clauses.bytes.size() - 1, encoded);
@@ -150,7 +158,11 @@ final class Commit<E> {
       throw new IllegalArgumentException(
           events.size() + " events are too many for one transaction");
     }
-    if (!unsealed.isEmpty()) {
+    if (session.hasSecret()) {
+      copies.forEach(event -> event.check(session::warnOnce));
+    }
+    copies.clear();
+    if (!unsealed.isEmpty() || !unwrapped.isEmpty()) {
       seal(session, deadline);
     }
     boolean writes = !events.isEmpty();
@@ -178,7 +190,7 @@ final class Commit<E> {
   }
 
   private void seal(Session session, long deadline) {
-    if (!session.hasSecret()) {
+    if (!unsealed.isEmpty() && !session.hasSecret()) {
       throw new Refusal("an event has a personal value, so the client needs a secret in secrets");
     }
     Map<String, SubjectKey> keys = fetchKeys(session, deadline);
@@ -191,13 +203,16 @@ final class Commit<E> {
                     (subject, json) ->
                         keys.get(subject).seal(key, boxes.getAndIncrement(), json))));
     unsealed.clear();
+    unwrapped.clear();
   }
 
   private Map<String, SubjectKey> fetchKeys(Session session, long deadline) {
     var subjects = new LinkedHashSet<String>();
     unsealed.values().forEach(one -> one.values().forEach(form -> subjects.add(form.subject())));
     try {
-      return new SubjectKeys(session).fetchOrCreate(subjects, deadline);
+      var store = new SubjectKeys(session);
+      store.fetch(unwrapped, deadline).values().forEach(SubjectKey::checkRemembered);
+      return store.fetchOrCreate(subjects, deadline);
     } catch (SierraException | CancellationException e) {
       if (!repeatsDoubtfulCall) {
         throw e;

@@ -8,13 +8,15 @@ import java.util.function.BiFunction;
 
 /**
  * A new event's payload as its codec has written it, with the open forms of its personal fields.
- * Every personal value that the codec has read is in one of these forms.
+ * Every personal value that the codec has read is in one of these forms, unless a plain downcaster
+ * has read it. Those values' subjects are {@code unwrapped}.
  */
-record Encoded(Payload payload, List<Form> forms) {
+record Encoded(Payload payload, List<Form> forms, List<String> unwrapped) {
   static <E> Encoded of(Codec<E> codec, E data) {
     var readings = new Readings();
     Payload payload = readings.during(() -> codec.encode(data));
-    return new Encoded(payload, readings.match(payload.type(), payload.bytes()));
+    return new Encoded(
+        payload, readings.match(payload.type(), payload.bytes()), readings.unwrapped());
   }
 
   /** Returns the forms that must be sealed. */

@@ -79,6 +79,9 @@ public final class Event<E> implements Batch.Item<E> {
     if (isSnapshot() && !codec.mayDecodeAs(type(), Payload.class)) {
       return Optional.empty(); // the application may have a type of that name
     }
+    if (isRaw()) {
+      return codec.decode(payload());
+    }
     String sealed = metadata().sealedVersion().orElse(null);
     if (sealed != null) {
       return codec.mayDecodeAs(type(), Object.class) ? decodeSealed(sealed) : Optional.empty();
@@ -165,6 +168,11 @@ public final class Event<E> implements Batch.Item<E> {
   /** Tells whether the metadata says that it has personal fields. */
   boolean isSealed() {
     return metadata().sealedVersion().isPresent();
+  }
+
+  /** Tells whether its data is the stored payload, which needs no keys. */
+  boolean isRaw() {
+    return Codec.RAW.equals(codec);
   }
 
   byte[] storedBytes() {

@@ -195,7 +195,7 @@ public final class Metadata {
 
   private static Refusal personalRefusal() {
     return new Refusal(
-        "metadata is stored plain, so it can't have a Personal, or the name $personal or $sealed");
+        "metadata is stored plain, so it can't have a Personal, or the name $personal or $sealed: put personal fields into the payload, and reject those names in a user's input");
   }
 
   private Optional<Map<String, Object>> parse(Gson parser) {

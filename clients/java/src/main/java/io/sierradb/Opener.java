@@ -57,7 +57,7 @@ final class Opener {
     var scans = new HashMap<byte[], Forms>();
     if (session.hasSecret()) {
       for (var item : page) {
-        if (item instanceof Event<?> event && event.isSealed()) {
+        if (item instanceof Event<?> event && !event.isRaw() && event.isSealed()) {
           Forms found = scans.computeIfAbsent(event.storedBytes(), Forms::in);
           boxesIn(found).forEach(form -> subjects.add(form.subject()));
         }
@@ -77,7 +77,8 @@ final class Opener {
     Forms found = scans.get(stored.bytes());
     found = found == null ? Forms.in(stored.bytes()) : found;
     if (found.hasStrayName() || found.hasNested()) {
-      throw new Refusal("one of its personal fields is malformed");
+      throw new Refusal(
+          "one of its personal fields is malformed: write such events only with a library");
     }
     warnOfValues(stored, found);
     List<Form> boxes = boxesIn(found);

@@ -60,8 +60,8 @@ public final class Personal<T> {
    * sealed.
    */
   public T value() {
-    Readings.note($personal, isSealed() || closure.get() != null);
-    return isForgotten() ? null : closure.get();
+    Readings.note($personal, isSealed() || content() != null);
+    return isForgotten() ? null : content();
   }
 
   /** Throws a {@link DecodingException} if the field is sealed. */
@@ -70,7 +70,7 @@ public final class Personal<T> {
       String problem = "a field of " + $personal + " is sealed: read it with the secret";
       throw Readings.isCounting() ? new Refusal(problem) : SubjectKey.unusable($personal, problem);
     }
-    return closure.get() == null;
+    return content() == null;
   }
 
   /** Tells whether a client with an empty list of secrets has read it. Its value is unknown. */
@@ -81,21 +81,30 @@ public final class Personal<T> {
   @Override
   public boolean equals(Object other) {
     return other instanceof Personal<?> that
-        && $personal.equals(that.$personal)
+        && Objects.equals($personal, that.$personal)
         && Objects.equals(sealedText, that.sealedText)
-        && Objects.deepEquals(closure.get(), that.closure.get());
+        && Objects.deepEquals(content(), that.content());
   }
 
   @Override
   public int hashCode() {
-    return $personal.hashCode();
+    return Objects.hashCode($personal);
   }
 
   @Override
   public String toString() {
-    String text = "Personal[" + $personal + "]";
+    String text = Forms.printed($personal);
     Readings.notePrinted(text);
     return text;
+  }
+
+  private T content() {
+    if (closure == null) {
+      throw new Refusal(
+          "this Personal has lost its value, because a serialiser such as Gson has built it by"
+              + " reflection: use JsonCodec, or an adapter that calls Personal.of");
+    }
+    return closure.get();
   }
 
   /**
@@ -103,7 +112,8 @@ public final class Personal<T> {
    */
   static String checkSubject(String subject) {
     if (subject == null || !Forms.isSubject(subject)) {
-      throw new Refusal("a subject has 1 to 128 letters, digits or characters of _.-{}");
+      throw new Refusal(
+          "a subject has 1 to 128 letters, digits or characters of _.-{}: use a random id");
     }
     return subject;
   }

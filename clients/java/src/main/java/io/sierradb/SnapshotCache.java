@@ -70,10 +70,15 @@ record SnapshotCache<S, E>(
    * false if the state can't be trusted any more, because its dump has gone wrong and may have
    * changed it.
    */
-  boolean offer(Folded<S, E> folded) {
+  boolean offer(Folded<S, E> folded, boolean hasReadPersonal) {
     if (folded.applied.isSealed()) {
       session.warnOnce(
           unstoredBecause("its events have personal fields, which it would keep plain"));
+      return true;
+    }
+    if (hasReadPersonal) {
+      session.warnOnce(
+          unstoredBecause("its fold reads personal values, which it would keep plain"));
       return true;
     }
     if (folded.applied.events().size() < options.every()) {
@@ -214,6 +219,7 @@ record SnapshotCache<S, E>(
   /** Returns false if the server refuses the token. Without events, the commit only checks it. */
   private boolean commitIfIntact(String token, List<NewEvent<Payload>> events) {
     var commit = new Commit<>(Codec.RAW, events, List.of(Guard.intact(stream, token)), Map.of());
+    commit.copies.clear(); // a state is no event of the application, and offer has checked it
     commit.retries = events.isEmpty(); // a new snapshot must hold up no command
     try {
       commit.send(session, Deadlines.optional(session, deadline));

@@ -1,5 +1,6 @@
 package io.sierradb;
 
+import io.sierradb.internal.Readings;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.function.Function;
@@ -35,7 +36,8 @@ public record Snapshots<S>(
 
   /** Shows a test a state that JSON would change. With a store, such a state gets no snapshot. */
   void check(String stream, S state) {
-    if (!Objects.deepEquals(load.apply(dump.apply(state)), state)) {
+    byte[] json = new Readings().during(() -> dump.apply(state));
+    if (!Objects.deepEquals(load.apply(json), state)) {
       throw new IllegalArgumentException(
           "the state of " + stream + " would come back from JSON as another one: make it a record");
     }

@@ -20,6 +20,7 @@ final class SubjectKey {
     USABLE,
     FORGOTTEN,
     MISSING,
+    UNDER_OTHER_SECRET,
     UNUSABLE
   }
 
@@ -41,7 +42,11 @@ final class SubjectKey {
   }
 
   static SubjectKey usable(String subject, byte[] bytes) {
-    return new SubjectKey(subject, State.USABLE, bytes, "doesn't open a field, which is corrupt");
+    return new SubjectKey(
+        subject,
+        State.USABLE,
+        bytes,
+        "doesn't open a field, which is corrupt: restore or erase its event");
   }
 
   /** The problem completes a sentence about the key. */
@@ -59,11 +64,18 @@ final class SubjectKey {
    */
   String seal(String request, int number, byte[] json) {
     if (state != State.USABLE) {
-      throw state == State.FORGOTTEN ? new ForgottenException(subject) : unusable(subject, why());
+      throw writeFailure();
     }
     byte[] padded = Arrays.copyOf(json, json.length + Math.floorMod(-json.length, PADDING_BYTES));
     Arrays.fill(padded, json.length, padded.length, (byte) ' ');
     return Boxes.seal(bytes, subject, nonceOf(request, number, padded), padded);
+  }
+
+  /** Throws unless the subject is known not to be forgotten. That needs no key, and no secret. */
+  void checkRemembered() {
+    if (state == State.FORGOTTEN || state == State.UNUSABLE) {
+      throw writeFailure();
+    }
   }
 
   /** Returns a field's JSON. */
@@ -81,9 +93,14 @@ final class SubjectKey {
     }
     byte[] json = Arrays.copyOf(padded, end);
     if (!Forms.isValue(json)) {
-      throw new Refusal("a field of " + subject + " is corrupt: its box has no JSON value");
+      throw new Refusal(
+          "a field of " + subject + " is corrupt: its box has no JSON value. Erase its event");
     }
     return json;
+  }
+
+  private RuntimeException writeFailure() {
+    return state == State.FORGOTTEN ? new ForgottenException(subject) : unusable(subject, why());
   }
 
   private String why() {

@@ -134,10 +134,16 @@ record SubjectKeys(Session session, BooleanSupplier isStopped) {
         .filter(all -> isMade && all.size() == 1 && all.get(0).name().equals("key"))
         .flatMap(all -> all.get(0).text(payload))
         .map(box -> unwrap(boxes, subject, box))
-        .orElseGet(() -> SubjectKey.lacking(subject, State.UNUSABLE, "is malformed"));
+        .orElseGet(
+            () ->
+                SubjectKey.lacking(
+                    subject, State.UNUSABLE, "is malformed: restore it from a backup"));
   }
 
   private SubjectKey unwrap(Boxes boxes, String subject, String box) {
+    if (!session.hasSecret()) {
+      return SubjectKey.lacking(subject, State.UNDER_OTHER_SECRET, "needs its secret in secrets");
+    }
     for (byte[] secret : session.secrets) {
       Optional<byte[]> key = boxes.open(secret, subject, box);
       if (key.isPresent() && key.get().length == SubjectKey.BYTES) {
@@ -145,6 +151,8 @@ record SubjectKeys(Session session, BooleanSupplier isStopped) {
       }
     }
     return SubjectKey.lacking(
-        subject, State.UNUSABLE, "is under none of the client's secrets: add the one that made it");
+        subject,
+        State.UNDER_OTHER_SECRET,
+        "is under none of the client's secrets: add the one that made it");
   }
 }

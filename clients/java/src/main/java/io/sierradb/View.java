@@ -2,6 +2,7 @@ package io.sierradb;
 
 import io.sierradb.Loader.Read;
 import io.sierradb.SnapshotCache.Folded;
+import io.sierradb.internal.Readings;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -98,9 +99,12 @@ public final class View<E> {
       }
       return state;
     }
+    long readings = Readings.inThread();
     Folded<S, E> folded =
         cache.resume(version -> load(source, version - 1)).orElseGet(() -> foldAll(stream, fold));
-    return cache.offer(folded) ? folded.state() : fold(stream, fold);
+    return cache.offer(folded, Readings.inThread() != readings)
+        ? folded.state()
+        : fold(stream, fold);
   }
 
   /**

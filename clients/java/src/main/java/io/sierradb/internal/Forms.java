@@ -92,6 +92,11 @@ public final class Forms {
     return !text.isEmpty() && text.length() <= SUBJECT_LENGTH_MAX;
   }
 
+  /** Returns the text that stands for a personal field when it is printed. */
+  public static String printed(String subject) {
+    return "Personal[" + subject + "]";
+  }
+
   public static byte[] open(String subject, byte[] value) {
     var form = new ByteArrayOutputStream();
     form.writeBytes(("{\"$personal\":\"" + subject + "\",\"value\":").getBytes(UTF_8));

@@ -85,6 +85,25 @@ public final class JsonScanner {
     return scanner.peek() == '{' && scanner.readDocument() ? Optional.of(last) : Optional.empty();
   }
 
+  /** Returns the decoded strings of valid JSON, with or without the names of its members. */
+  public static List<String> stringsOf(byte[] json, boolean withNames) {
+    var strings = new ArrayList<String>();
+    var scanner = new JsonScanner(json, null);
+    while (scanner.peek() != END) {
+      int start = scanner.at;
+      if (!scanner.readString()) {
+        scanner.at++;
+        continue;
+      }
+      int end = scanner.at;
+      scanner.skipSpace();
+      if (withNames || scanner.peek() != ':') {
+        strings.add(unquote(json, start, end));
+      }
+    }
+    return strings;
+  }
+
   /**
    * Tells quickly whether JSON may have one of these ASCII names: it has its text, or the escape of
    * a printable ASCII character. All names must begin with the same character.

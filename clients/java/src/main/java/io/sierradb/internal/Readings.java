@@ -18,16 +18,29 @@ public final class Readings {
   private static final Comparator<Reading> ORDER =
       Comparator.comparing(Reading::subject).thenComparing(Reading::hasValue);
   private static final Scoped<Readings> CURRENT = new Scoped<>();
+  private static final ThreadLocal<long[]> IN_THREAD = ThreadLocal.withInitial(() -> new long[1]);
 
   private final List<Reading> noted = new ArrayList<>();
   private final List<String> printed = new ArrayList<>();
+  private final List<String> unwrapped = new ArrayList<>();
   private int forForms;
 
   public static boolean isCounting() {
     return CURRENT.get() != null;
   }
 
+  /** Returns how many readings this thread has ever made. A fold compares it before and after. */
+  public static long inThread() {
+    return IN_THREAD.get()[0];
+  }
+
+  /** Notes a reading that no open form is expected for. */
+  public static void noteInThread() {
+    IN_THREAD.get()[0]++;
+  }
+
   public static void note(String subject, boolean hasValue) {
+    noteInThread();
     Readings current = CURRENT.get();
     if (current != null) {
       current.noted.add(new Reading(subject, hasValue));
@@ -76,6 +89,33 @@ public final class Readings {
   public void passOn() {
     noted.forEach(reading -> note(reading.subject, reading.hasValue));
     printed.forEach(Readings::notePrinted);
+  }
+
+  /** Tells the enclosing count whose values a downcaster has read, and so may store plain. */
+  public void passOnUnwrapped() {
+    Readings current = CURRENT.get();
+    if (current != null) {
+      noted.stream()
+          .filter(Reading::hasValue)
+          .map(Reading::subject)
+          .forEach(current.unwrapped::add);
+      current.printed.addAll(printed);
+    }
+  }
+
+  /** Returns the subjects whose values a plain downcaster has read. */
+  public List<String> unwrapped() {
+    return unwrapped;
+  }
+
+  /** Refuses to give values to a caller of a codec, unless the library counts what it does. */
+  public void refuseOutsideCount(String what) {
+    if (!isCounting() && noted.stream().anyMatch(Reading::hasValue)) {
+      throw new Refusal(
+          what
+              + " has a personal value, which a codec gives only to a client: append the event, or"
+              + " test it with a Fixture. Elsewhere, use value()");
+    }
   }
 
   public boolean isEmpty() {

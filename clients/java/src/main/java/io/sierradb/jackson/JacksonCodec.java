@@ -3,6 +3,7 @@ package io.sierradb.jackson;
 import io.sierradb.Codec;
 import io.sierradb.Payload;
 import io.sierradb.Snapshots;
+import io.sierradb.internal.Forms;
 import java.util.Optional;
 import java.util.function.UnaryOperator;
 import tools.jackson.databind.DeserializationFeature;
@@ -43,8 +44,11 @@ public final class JacksonCodec<E> implements Codec<E> {
   public JacksonCodec<E> withUpcaster(
       Class<? extends E> kind, int from, UnaryOperator<JsonNode> upcaster) {
     var reader = mapper.reader(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS);
+    var guarded = reader.with(new FormNodes());
     UnaryOperator<byte[]> onJson =
-        json -> mapper.writeValueAsBytes(upcaster.apply(reader.readTree(json)));
+        json ->
+            mapper.writeValueAsBytes(
+                upcaster.apply((Forms.mayBeIn(json) ? guarded : reader).readTree(json)));
     return new JacksonCodec<>(mapper, codec.withJsonUpcaster(kind, from, onJson));
   }
 

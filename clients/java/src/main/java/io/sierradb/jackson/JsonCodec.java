@@ -35,7 +35,8 @@ import org.slf4j.LoggerFactory;
  * instances of the old one read.
  *
  * <p>A {@link Personal} field reaches an upcaster as the map of its open form, and a downcaster as
- * a Personal of plain values. Both may return a Personal.
+ * a Personal of plain values. Both may return a Personal. Only a client or a Fixture can encode an
+ * event that has a personal value.
  */
 public final class JsonCodec<E> implements Codec<E> {
   private static final byte[] NO_FIELDS = {'{', '}'};
@@ -107,7 +108,8 @@ public final class JsonCodec<E> implements Codec<E> {
 
   /**
    * Does the same with a downcaster that may read personal values, and so store them plain, where
-   * {@code forget} won't remove them. It warns once.
+   * {@code forget} won't remove them. It warns once. An append still refuses the value of a
+   * forgotten subject.
    */
   public JsonCodec<E> writingPlain(
       Class<? extends E> kind, int version, UnaryOperator<Map<String, Object>> downcaster) {
@@ -143,7 +145,7 @@ public final class JsonCodec<E> implements Codec<E> {
    * that state, as in "balance 1", and must change with it.
    */
   public <S> Snapshots<S> snapshots(Class<S> state, Object schema) {
-    return new Snapshots<>(schema, 100, json::write, bytes -> json.read(bytes, state));
+    return new Snapshots<>(schema, 100, this::dump, bytes -> json.read(bytes, state));
   }
 
   @Override
@@ -160,8 +162,15 @@ public final class JsonCodec<E> implements Codec<E> {
     }
     var trip = new RoundTrip(json, new Readings());
     byte[] bytes = write(trip, schema, event);
-    if (readsBack) {
-      Readings.uncounted(() -> check(trip, type, event, schema.upcast(bytes, version)));
+    try {
+      if (readsBack) {
+        Readings.uncounted(() -> check(trip, type, event, schema.upcast(bytes, version)));
+      }
+    } catch (IllegalArgumentException loss) {
+      if (schema.downcaster() == null) {
+        trip.readings.match(type, bytes); // its refusal comes first, since unchecked() can't help
+      }
+      throw loss;
     }
     return new Payload(type, version, bytes);
   }
@@ -174,6 +183,11 @@ public final class JsonCodec<E> implements Codec<E> {
     }
     byte[] stored = payload.bytes().length == 0 ? NO_FIELDS : payload.bytes();
     byte[] bytes = schema.upcast(stored, payload.schemaVersion());
+    if (payload.schemaVersion() < schema.newest() && hasStrayName(bytes) && !hasStrayName(stored)) {
+      throw new Refusal(
+          "an upcaster returns a malformed personal field: return a Personal, or a map with"
+              + " exactly a subject in $personal, and value");
+    }
     // In other events, the reserved names are ordinary ones, unless they meet a Personal.
     boolean hasForms =
         Forms.OF_SEALED_EVENT.get() != null || payload.schemaVersion() < schema.newest();
@@ -215,7 +229,8 @@ public final class JsonCodec<E> implements Codec<E> {
   private byte[] write(RoundTrip trip, Schema<E> schema, E event) {
     byte[] newest = trip.write(schema.writtenType(), event);
     trip.readings.refuseForeign(schema.writtenType());
-    // The client's count misses an application's own call of encode, and a downcaster's input.
+    trip.readings.refuseOutsideCount(schema.writtenType());
+    // The client's count misses a downcaster's input.
     if (!trip.readings.isEmpty() || schema.downcaster() != null) {
       trip.readings.match(schema.writtenType(), newest);
     }
@@ -224,6 +239,14 @@ public final class JsonCodec<E> implements Codec<E> {
     }
     trip.readings.passOn();
     return newest;
+  }
+
+  private byte[] dump(Object state) {
+    var readings = new Readings();
+    byte[] bytes = readings.during(() -> json.write(state));
+    readings.refuseOutsideCount("the state");
+    readings.passOn();
+    return bytes;
   }
 
   /** Each of the forms must become a Personal, unless the class drops its field. */
@@ -282,7 +305,11 @@ public final class JsonCodec<E> implements Codec<E> {
   }
 
   private UnaryOperator<byte[]> onJson(UnaryOperator<Map<String, Object>> convert) {
-    return bytes -> json.writePlain(convert.apply(fieldsOf(json.readPlain(bytes))));
+    return bytes -> {
+      var plain = (Map<?, ?>) json.readPlain(bytes);
+      return json.writePlain(
+          convert.apply(Forms.mayBeIn(bytes) ? FormMap.guarding(plain) : fieldsOf(plain)));
+    };
   }
 
   /** A downcaster that reads no value can't copy one. Writing its result reads each value once. */
@@ -301,8 +328,13 @@ public final class JsonCodec<E> implements Codec<E> {
         }
         warnOnce(name + " stores personal values plain, so forget won't remove them");
       }
+      readings.passOnUnwrapped();
       return json.writePlain(older);
     };
+  }
+
+  private static boolean hasStrayName(byte[] bytes) {
+    return Forms.mayBeIn(bytes) && Forms.in(bytes).hasStrayName();
   }
 
   private static Map<String, Object> fieldsOf(Object plain) {

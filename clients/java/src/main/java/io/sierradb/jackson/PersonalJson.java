@@ -39,7 +39,8 @@ final class PersonalJson {
 
     void addValue(Object value, boolean isNullInJson) {
       if (value == null && !isNullInJson) {
-        throw new Refusal("a personal value is read as null, although it isn't forgotten");
+        throw new Refusal(
+            "a personal value is read as null, although it isn't forgotten: make its type and the mapper accept it, or add an upcaster");
       }
       names.add(Forms.VALUE);
       this.value = value;
@@ -125,12 +126,18 @@ final class PersonalJson {
    * quote a value, so only a Refusal keeps its own.
    */
   static Refusal refusalOf(String path, String what, RuntimeException thrown) {
+    Throwable cause = causeOf(thrown);
+    String why = cause instanceof Refusal ? cause.getMessage() : cause.getClass().getName();
+    return new Refusal("%s %s (%s)".formatted(path, what, why));
+  }
+
+  /** Returns the first Refusal among the causes, or else the innermost cause. */
+  static Throwable causeOf(Throwable thrown) {
     Throwable cause = thrown;
     while (!(cause instanceof Refusal) && cause.getCause() != null) {
       cause = cause.getCause();
     }
-    String why = cause instanceof Refusal ? cause.getMessage() : cause.getClass().getName();
-    return new Refusal("%s %s (%s)".formatted(path, what, why));
+    return cause;
   }
 
   private static boolean isForm(Map<?, ?> map) {

@@ -28,6 +28,8 @@ import java.util.stream.IntStream;
  * equals}. An instance serves one event.
  */
 sealed class RoundTrip permits LenientRoundTrip {
+  private static final String UNCHECKED = ". The codec's unchecked() stores it as it is";
+
   final Json json;
 
   /** The personal values that {@link #write} has read. If there are any, errors quote nothing. */
@@ -45,7 +47,7 @@ sealed class RoundTrip permits LenientRoundTrip {
     try {
       return readings.during(() -> json.write(event));
     } catch (RuntimeException e) {
-      throw failure(type, "can't be written", e);
+      throw failure(type, "can't be written", "", e);
     }
   }
 
@@ -57,14 +59,15 @@ sealed class RoundTrip permits LenientRoundTrip {
     try {
       return json.read(bytes, kind);
     } catch (RuntimeException e) {
-      throw failure(path, "couldn't be read again", e);
+      throw failure(path, "couldn't be read again", UNCHECKED, e);
     }
   }
 
-  private IllegalArgumentException failure(String path, String what, RuntimeException thrown) {
+  private IllegalArgumentException failure(
+      String path, String what, String advice, RuntimeException thrown) {
     Json.Problem problem = json.problemOf(thrown);
-    return readings.isEmpty()
-        ? refusal(path + problem.path(), what + " (" + problem.text() + ")", thrown)
+    return readings.isEmpty() && !(PersonalJson.causeOf(thrown) instanceof Refusal)
+        ? refusal(path + problem.path(), what + " (" + problem.text() + ")", advice, thrown)
         : PersonalJson.refusalOf(path + problem.path(), what, thrown);
   }
 
@@ -156,6 +159,9 @@ sealed class RoundTrip permits LenientRoundTrip {
     refuseUnless(isOfJdk(back), path);
     Object again = readAgain(path, json.write(given), given.getClass());
     refuseUnless(given.getClass().isInstance(again), path);
+    // An instance of a subclass, as for a bare Object, would lead here again.
+    refuseUnless(
+        again.getClass() == given.getClass() || given instanceof Map || hasItems(given), path);
     compare(path, given, again);
     if (given instanceof Number ours && back instanceof Number theirs) {
       refuseUnless(isSameNumber(ours, theirs), path);
@@ -212,15 +218,16 @@ sealed class RoundTrip permits LenientRoundTrip {
 
   private static void refuseUnless(boolean isKept, String path) {
     if (!isKept) {
-      throw refusal(path, "would come back from JSON as another value", null);
+      throw refusal(path, "would come back from JSON as another value", UNCHECKED, null);
     }
   }
 
-  private static IllegalArgumentException refusal(String path, String what, Throwable cause) {
+  private static IllegalArgumentException refusal(
+      String path, String what, String advice, Throwable cause) {
     return new IllegalArgumentException(
         "%s %s: use a record or an OffsetDateTime, or add Jackson's annotations"
                 .formatted(path, what)
-            + ". The codec's unchecked() stores it as it is",
+            + advice,
         cause);
   }
 }

@@ -1,5 +1,6 @@
 package io.sierradb.suite;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
@@ -7,26 +8,34 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.fasterxml.jackson.annotation.JsonTypeName;
+import com.fasterxml.jackson.annotation.JsonUnwrapped;
 import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.PropertyNamingStrategies;
+import com.google.gson.Gson;
 import io.sierradb.Client;
 import io.sierradb.Codec;
 import io.sierradb.DecodingException;
 import io.sierradb.Event;
 import io.sierradb.Fixture;
 import io.sierradb.Fold;
+import io.sierradb.ForgottenException;
 import io.sierradb.Group;
 import io.sierradb.Handler;
 import io.sierradb.Metadata;
 import io.sierradb.NewEvent;
+import io.sierradb.Payload;
 import io.sierradb.Personal;
 import io.sierradb.jackson.JacksonCodec;
 import io.sierradb.jackson.JsonCodec;
 import io.sierradb.testing.SierraExtension;
+import java.io.ByteArrayOutputStream;
+import java.io.PrintStream;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.UUID;
 import java.util.function.UnaryOperator;
@@ -78,12 +87,15 @@ final class PersonalTest {
   @JsonTypeName("Placed")
   record Dropped(int cents) {}
 
+  record Flattened(@JsonUnwrapped Personal<Address> to) {}
+
   record Priced(Personal<Address> to) {}
 
   @RegisterExtension
   static final SierraExtension NODE = new SierraExtension(Map.of("deletion.streams", "sealkey-*"));
 
   private static final String VALUE = "7 Quince Yard";
+  private static final byte[] SECRET = Arrays.copyOf(new byte[] {1}, 32);
   private static final Address ADDRESS = new Address(VALUE);
   private static final Duration LONG = Duration.ofHours(1);
   private static final List<Object> MAPPERS =
@@ -94,7 +106,7 @@ final class PersonalTest {
   private final String subject = UUID.randomUUID().toString();
   private final String stream = "order-" + subject;
   private final Placed placed = new Placed(1250, Personal.of(subject, ADDRESS));
-  private final Client<Placed> db = connect(new byte[32]);
+  private final Client<Placed> db = connect(SECRET);
 
   private static Client<Placed> connect(byte[]... secrets) {
     var builder = Client.builder(NODE.url()).timeout(LONG).socketTimeout(LONG);
@@ -295,6 +307,190 @@ final class PersonalTest {
     assertEquals("{\"Cents\":1}", codec.encode(new Dropped(1)).text());
     var subclass = JsonCodec.of(Dropped.class, new OwnMapper());
     assertEquals("{\"cents\":1}", subclass.encode(new Dropped(1)).text());
+  }
+
+  @Test
+  void aFoldThatReadsAnyPersonalGetsNoSnapshot() {
+    var codec = JsonCodec.of(Dropped.class);
+    var plain = db.withCodec(codec);
+    plain.append(NewEvent.of(stream, new Dropped(1)));
+    var snapshots = codec.snapshots(Address.class, "address 1").every(1);
+    Fold<Address, Dropped> first = Fold.of(placed.to::value, (state, event) -> state);
+    Fold<Address, Dropped> later = Fold.of(() -> null, (state, event) -> placed.to.value());
+    String log =
+        logOf(
+            () ->
+                plain.decide(
+                    view -> {
+                      Fold<Address, Dropped> outer =
+                          Fold.of(() -> null, (state, event) -> view.fold(stream, later));
+                      for (var fold : List.of(first, later, outer)) {
+                        assertEquals(ADDRESS, view.fold(stream, fold, snapshots));
+                      }
+                      return List.of();
+                    }));
+    assertEquals(List.of(), db.read("$et-Snapshot").toList());
+    assertEquals(1, count(log, "reads personal values"));
+  }
+
+  @Test
+  void aPlainDowncasterHonoursForgetWithoutASecret() {
+    var codec =
+        JsonCodec.of(Placed.class)
+            .withUpcaster(
+                Placed.class, 1, old -> with(old, "to", Personal.of(subject, old.get("to"))))
+            .writingPlain(Placed.class, 1, fields -> with(fields, "to", valueIn(fields)));
+    var event = NewEvent.of(stream, placed);
+    try (var plain = Client.builder(NODE.url()).timeout(LONG).socketTimeout(LONG).build(codec)) {
+      plain.append(event);
+      assertEquals(List.of(), db.read("sealkey-" + subject).toList());
+      db.append(event);
+      plain.append(event);
+      db.forget(subject);
+      assertThrows(ForgottenException.class, () -> plain.append(event));
+      assertThrows(ForgottenException.class, () -> plain.decide(view -> List.of(event)));
+    }
+    assertEquals(3, db.read(stream).toList().size());
+  }
+
+  @Test
+  void aClientWithASecretRefusesAMappedPersonal() {
+    var codec = JsonCodec.of(AsObject.class);
+    var mapped = Map.of("subject", subject, "value", VALUE);
+    var inPayload = NewEvent.of(stream, new AsObject(1, List.of(mapped)));
+    var inMetadata = NewEvent.of(stream, new AsObject(1, 1)).withMetadata(Metadata.of(mapped));
+    try (var blind = connect()) {
+      for (var event : List.of(inPayload, inMetadata)) {
+        assertQuiet(IllegalArgumentException.class, () -> db.withCodec(codec).append(event));
+        blind.withCodec(codec).append(event);
+      }
+    }
+    for (Object genuine :
+        List.of(Map.of("subject", "a b", "value", 1), Map.of("subject", "a", "value", 1, "b", 2))) {
+      db.withCodec(codec).append(NewEvent.of(stream, new AsObject(1, genuine)));
+    }
+    db.withCodec(JsonCodec.of(AsTexts.class))
+        .append(NewEvent.of(stream, new AsTexts(1, Personal.of(subject, mapped))));
+    assertEquals(5, db.read(stream).toList().size());
+  }
+
+  @Test
+  void aCopyOfAValueGetsOneWarning() {
+    var event = NewEvent.of(stream, new Placed(1, Personal.of(subject, new Address("QuinceYard"))));
+    assertEquals(0, warningsOf(JsonCodec.of(Placed.class), event, "outside that field"));
+    for (var copied :
+        List.of(
+            event.withTags("at:quinceyard"),
+            event.withMetadata(Metadata.of(Map.of("at", "7 QUINCEYARD"))),
+            NewEvent.of("quinceYard-1", event.data()))) {
+      assertEquals(1, warningsOf(JsonCodec.of(Placed.class), copied, "outside that field"));
+    }
+    Object both = List.of(placed.to, "at " + VALUE);
+    var untyped = JsonCodec.of(AsObject.class).unchecked();
+    assertEquals(
+        1, warningsOf(untyped, NewEvent.of(stream, new AsObject(1, both)), "outside that field"));
+  }
+
+  @Test
+  void aPersonalAsTextGetsOneWarning() {
+    var codec = JsonCodec.of(AsText.class);
+    for (String text :
+        List.of("to " + placed.to, new Gson().toJson(placed).toUpperCase(Locale.ROOT))) {
+      assertEquals(1, warningsOf(codec, NewEvent.of(stream, new AsText(1, text)), "into text"));
+    }
+    assertEquals(0, warningsOf(codec, NewEvent.of(stream, new AsText(1, "Personal")), "into text"));
+  }
+
+  @Test
+  void anUpcasterNeitherPrintsNorLosesAValue() {
+    db.append(NewEvent.of(stream, placed));
+    var maps = JsonCodec.of(AsText.class);
+    var trees = JacksonCodec.of(AsText.class);
+    for (Codec<AsText> printing :
+        List.of(
+            maps.withUpcaster(AsText.class, 1, old -> with(old, "to", old.toString())),
+            trees.withUpcaster(
+                AsText.class, 1, old -> ((ObjectNode) old).put("to", old.toString())))) {
+      String text = last(printing).to;
+      assertTrue(text.contains(placed.to.toString()) && !text.contains(VALUE), text);
+    }
+    for (Codec<?> losing :
+        List.of(
+            maps.withUpcaster(
+                AsText.class, 1, old -> with(old, "to", ((Map<?, ?>) old.get("to")).get("street"))),
+            trees.withUpcaster(
+                AsText.class, 1, old -> ((ObjectNode) old).set("to", old.get("to").get("street"))),
+            JsonCodec.of(AsObject.class)
+                .withUpcaster(
+                    AsObject.class, 1, old -> with(old, "to", Map.of("$personal", subject))))) {
+      assertTrue(assertQuiet(DecodingException.class, () -> last(losing)).contains("an upcaster"));
+    }
+    assertEquals(
+        placed, last(JsonCodec.of(Placed.class).withUpcaster(Placed.class, 1, old -> old)));
+    assertEquals(
+        placed, last(JacksonCodec.of(Placed.class).withUpcaster(Placed.class, 1, old -> old)));
+  }
+
+  @Test
+  void aSecretOfEqualBytesIsRefused() {
+    var secret = new byte[32];
+    Arrays.fill(secret, (byte) 7);
+    assertThrows(IllegalArgumentException.class, () -> connect(SECRET, secret));
+  }
+
+  @Test
+  void noCodecHandsOutAValue() {
+    db.append(NewEvent.of(stream, placed));
+    Payload raw = last(Codec.RAW);
+    assertEquals(db.read(stream).toList().get(0).payload(), raw);
+    var codec = JsonCodec.of(Placed.class);
+    assertQuiet(IllegalArgumentException.class, () -> codec.encode(placed));
+    assertQuiet(IllegalArgumentException.class, () -> JacksonCodec.of(Placed.class).encode(placed));
+    assertQuiet(
+        IllegalArgumentException.class,
+        () -> codec.snapshots(Placed.class, 1).dump().apply(placed));
+  }
+
+  @Test
+  void errorsGiveAdviceThatWorks() {
+    Placed built = new Gson().fromJson(new Gson().toJson(placed), Placed.class);
+    assertTrue(assertQuiet(IllegalArgumentException.class, built.to::value).contains("Gson"));
+    var flat = db.withCodec(JsonCodec.of(Flattened.class));
+    var event = NewEvent.of(stream, new Flattened(placed.to));
+    assertFalse(
+        assertQuiet(IllegalArgumentException.class, () -> flat.append(event))
+            .contains("unchecked"));
+    for (Object mapper : List.of(new ObjectMapper(), new JsonMapper())) {
+      var untyped = JsonCodec.of(AsObject.class, mapper);
+      assertThrows(
+          IllegalArgumentException.class,
+          () -> untyped.encode(new AsObject(1, Map.of("k", new Object()))));
+    }
+  }
+
+  /** Appends the event twice by a new client, and counts the warnings that have this text. */
+  private static <E> long warningsOf(Codec<E> codec, NewEvent<E> event, String text) {
+    try (var fresh = connect(SECRET)) {
+      String log = logOf(() -> fresh.withCodec(codec).append(List.of(event, event)));
+      assertFalse(log.toLowerCase(Locale.ROOT).contains("quince"), log);
+      return count(log, text);
+    }
+  }
+
+  private static String logOf(Runnable work) {
+    PrintStream before = System.err;
+    var log = new ByteArrayOutputStream();
+    System.setErr(new PrintStream(log, true, UTF_8));
+    try {
+      work.run();
+    } finally {
+      System.setErr(before);
+    }
+    return log.toString(UTF_8);
+  }
+
+  private static long count(String log, String text) {
+    return log.lines().filter(line -> line.contains(text)).count();
   }
 
   private static final class OwnMapper extends ObjectMapper {
