@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from .errors import MisuseError
+from .personal import secret_in_use
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -88,7 +89,11 @@ class Secrets:
                 f"a secret is exactly {SECRET_BYTES} random bytes: decode a text first, as with bytes.fromhex or "
                 "base64.b64decode"
             )
+        if any(len(set(bytes(one))) == 1 for one in secrets):
+            raise MisuseError("a secret of equal bytes is easy to guess: make one with os.urandom(32), and keep it")
         self._ciphers = [Cipher(bytes(one)) for one in secrets]
+        if self._ciphers:
+            secret_in_use.set()
 
     def __bool__(self) -> bool:
         return bool(self._ciphers)

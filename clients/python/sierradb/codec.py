@@ -19,11 +19,11 @@ from typing import Any, Generic, TypeVar
 
 from .discretion import summary_of
 from .errors import DecodingError, MisuseError
-from .forms import MARK, captured, check_count, forms_in, may_have_forms, parsed, to_bytes
+from .forms import MARK, OpenPayload, captured, check_count, forms_in, may_have_forms, parsed, to_bytes
 from .keys import has_snapshots
 from .losses import find_loss
-from .marks import check_marks, check_no_forms, personal_fields
-from .model import Event, NewEvent
+from .marks import check_all_marks, check_dumped, check_marks, check_no_forms, personal_fields
+from .model import Event, NewEvent, UnwrappedEvent
 from .opening import PLAIN_WARNING
 from .personal import Tally
 from .plain import from_plain, to_plain
@@ -144,12 +144,12 @@ class Codec(Generic[E]):
                 f"{schema.written_name} is written in schema version {version}, which instances without its upcaster "
                 "can't read: choose the version with Codec.writes"
             )
-        if schema.downcast:
-            plain = self._downcast(schema, schema.downcast, plain)
+        plain, subjects = self._downcast(schema, schema.downcast, plain) if schema.downcast else (plain, ())
         if self._reads_back:
             self._read_back(value, plain, schema, version)
         metadata = self._with_version(dict(metadata or {}), schema.written_name, version)
-        return NewEvent(stream, schema.written_name, plain, metadata=metadata or None, tags=tags, due=due)
+        make: Callable[..., NewEvent] = functools.partial(UnwrappedEvent, subjects=subjects) if subjects else NewEvent
+        return make(stream, schema.written_name, plain, metadata=metadata or None, tags=tags, due=due)
 
     def decode(self, event: Event, *classes: type[E]) -> E | None:
         """Returns the event's value, or None for an unknown type such as `$erased`.
@@ -193,7 +193,7 @@ class Codec(Generic[E]):
 
     def _dumped(self, value: E) -> Any:
         """Calls `dump`, and refuses a result in which a personal value might be plain."""
-        check_marks(value)
+        (check_marks if self._dump is to_plain else check_all_marks)(value)
         try:
             with Tally() as tally:
                 plain = self._dump(value)
@@ -201,13 +201,17 @@ class Codec(Generic[E]):
             if personal_fields(type(value)):
                 error.add_note(DUMP_ADVICE)
             raise
-        if not tally.readings:
-            return plain
-        check_no_forms(value)
-        return captured(plain, tally)
+        if tally.readings:
+            check_no_forms(value)
+            plain = captured(plain, tally)
+        if self._dump is not to_plain and personal_fields(type(value)):
+            check_dumped(type(value), data_of(plain))
+        return plain
 
-    def _downcast(self, schema: Schema, downcast: Upcaster, plain: Any) -> Any:
-        """Calls the downcast. A single reading could already copy a value, so only `plain=True` allows any."""
+    def _downcast(self, schema: Schema, downcast: Upcaster, plain: Any) -> tuple[Any, tuple[str, ...]]:
+        """Returns the downcast's result, and the subjects whose values it has read.
+
+        A single reading could already copy a value, so only `plain=True` allows any."""
         with Tally() as tally:
             plain = downcast(plain)
         name = schema.kind.__name__
@@ -218,7 +222,7 @@ class Codec(Generic[E]):
             )
         if tally.readings:
             self._warn_once(f"the downcast of {name} stores personal values plain, so `forget` won't reach them")
-        return plain
+        return plain, tuple({reading.subject: None for reading in tally.readings if not reading.is_null})
 
     def _decode_personal(
         self, event: Event, schema: Schema, version: int, renamings: list[str], *, is_sealed: bool
@@ -264,7 +268,7 @@ class Codec(Generic[E]):
                 raise TypeError(f"the value {where} couldn't be read again: {error!r}") from error
             reason = discreet(error)
         if reason:
-            raise MisuseError(f"{name} couldn't be read again: {reason}")
+            raise MisuseError(f"{name} couldn't be read again: {reason}. Check its annotations, dump and load")
         lost = find_loss(value, back, name, to_plain)
         if lost and self._dump is not to_plain and not (self._is_strict or schema.downcast):
             lost = find_loss(value, back, name, to_plain, parse(text))
@@ -314,6 +318,15 @@ class Codec(Generic[E]):
 def is_snapshot(event: Event) -> bool:
     """Tells whether the event is a fold's snapshot. An application may have its own type `Snapshot` elsewhere."""
     return event.type == "Snapshot" and has_snapshots(event.stream)
+
+
+def data_of(dumped: Any) -> Any:
+    """Returns the result of a `dump` as JSON data, or None if it is a text in another format."""
+    if not isinstance(dumped, OpenPayload | bytes | str):
+        return dumped
+    with Tally(), contextlib.suppress(ValueError):
+        return parsed(to_bytes(dumped))
+    return None
 
 
 def has_plain_form(payload: bytes) -> bool:

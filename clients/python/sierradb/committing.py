@@ -71,9 +71,9 @@ class Commit:
 
         So a resend has the same bytes, even after a subject is forgotten."""
         if self._options is None and not self._sealer:
-            self._options = plain_options(self.events)
+            self._options = plain_options(session, self.events)
             if self._options is None:
-                sealer = Sealer(self.events)
+                sealer = Sealer(session, self.events)
                 yield from sealer.fetch_keys(session, deadline)
                 self._sealer = sealer
 

@@ -13,13 +13,14 @@ A Decision does the reading, and turns each read into guards of the application'
 server has no tokens, so snapshots are off. A read's `state` has the stream's `first` version, and `start`, which is
 "trimmed" if its oldest events were dropped."""
 
+import contextlib
 import copy
 import functools
 import hashlib
 import inspect
 import json
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from types import CodeType
 from typing import Any
 
@@ -30,12 +31,13 @@ from .effects import Operation, T
 from .errors import ConflictError, DecodingError, Error, UnavailableError, UnknownOutcomeError, UnsupportedError
 from .keys import bare_name, is_too_long, key_of
 from .model import Event, NewEvent, Query, with_sealed_version
-from .personal import Tally
+from .personal import Exposure, Tally
 from .plain import from_plain, to_plain
 from .reading import Cursor, logger
 from .states import is_faithful
 
 LANGUAGE = "python:"
+PERSONAL_WARNING = "a fold of events with personal fields stores no snapshots, which would keep them"
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +60,7 @@ class Cache:
     options: Snapshots
     initial: Any
     evolve: Callable[..., Any]
+    exposure: Exposure = field(default_factory=Exposure)  # encloses each call of the application's code
 
     def identity(self) -> str | None:
         """Returns a hash of the state's type and start, and of `evolve`'s code. A named schema needs none."""
@@ -130,9 +133,10 @@ def fold(
         read = yield from decision.read_guarded(source, None)
         if read.state.get(b"start") == b"trimmed":
             raise LookupError(f"{source} is trimmed, so its state can't be folded from its events")
-        folded = functools.reduce(evolve, read.events, copy.deepcopy(initial))
-    if home and with_sealed_version(read.events):
-        decision.session.warn_once("a fold of events with personal fields stores no snapshots, which would keep them")
+        with cache.exposure if cache else contextlib.nullcontext():
+            folded = functools.reduce(evolve, read.events, copy.deepcopy(initial))
+    if home and cache and (cache.exposure.is_exposed or with_sealed_version(read.events)):
+        decision.session.warn_once(PERSONAL_WARNING)
     elif home and cache and read.events and len(read.events) >= cache.options.every:
         yield from store(decision, home, cache, folded, read)
     return folded
@@ -153,8 +157,9 @@ def resume(decision: Decision, stream: str, home: str, cache: Cache) -> Operatio
         if not read or read.state.get(b"start") == b"trimmed":
             return None
         stored = json.loads(newest[0].payload)
-        if not cache.is_of_other_fold(made.get("fold"), stored):
-            return functools.reduce(cache.evolve, read.events, snapshots.load(snapshots.state_type, stored)), read
+        with cache.exposure:
+            if not cache.is_of_other_fold(made.get("fold"), stored):
+                return functools.reduce(cache.evolve, read.events, snapshots.load(snapshots.state_type, stored)), read
         session.warn_once(
             "a snapshot is ignored, because another fold has stored it with the same schema number: give each state a "
             'name as its schema, such as "balance 1"'
@@ -201,8 +206,12 @@ def store(decision: Decision, home: str, cache: Cache, state: object, read: Read
             "position": str(last.position),
             "token": read.token.decode(),
         }
-        if identity := cache.identity():
-            made["fold"] = identity
+        with cache.exposure:
+            if identity := cache.identity():
+                made["fold"] = identity
+        if cache.exposure.is_exposed:
+            session.warn_once(PERSONAL_WARNING)
+            return
         snapshot = NewEvent(home, "Snapshot", payload, metadata=made)
         commit = Commit([snapshot], tokens={last.stream: read.token}, retries=False)
         yield from commit.send(session, optional_deadline(session, decision.deadline))
@@ -215,7 +224,7 @@ def store(decision: Decision, home: str, cache: Cache, state: object, read: Read
 def checked_payload(decision: Decision, cache: Cache, state: object) -> str | None:
     """Returns the state's JSON. If no fold could go on from that, it warns once for each schema, and returns None."""
     try:
-        with Tally() as tally:
+        with cache.exposure, Tally() as tally:
             payload = cache.payload_of(state)
         if payload and not tally.readings:
             return payload

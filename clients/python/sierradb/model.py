@@ -11,7 +11,7 @@ within the stream that is its scope."""
 import io
 import json
 from collections.abc import Iterable, Sequence
-from dataclasses import KW_ONLY, dataclass, replace
+from dataclasses import KW_ONLY, dataclass, fields, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple, Self
 from uuid import NAMESPACE_URL, uuid5
@@ -77,6 +77,23 @@ class NewEvent:
         if self.due is not None:
             words += ("delay" if isinstance(self.due, timedelta) else "due", milliseconds(self.due))
         return words
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class UnwrappedEvent(NewEvent):
+    """A new event in which a plain downcast has put values of these subjects. Its commit fails if one is forgotten."""
+
+    subjects: tuple[str, ...] = ()
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, NewEvent):
+            return NotImplemented
+        return all(getattr(self, one.name) == getattr(other, one.name) for one in fields(NewEvent))
+
+    __hash__ = NewEvent.__hash__
+
+    def __repr__(self) -> str:
+        return f"<new {self.type} for {self.stream}, with plain personal values>"
 
 
 class Event:

@@ -6,10 +6,13 @@ stores `{"$sealed": "subject:box"}` instead, where the box is the encrypted valu
 
 Nothing but a *reading* of `value` reveals a value. While an event is encoded, a Tally notes each reading, and the event
 is refused unless its bytes have exactly one open form for each. So no serialiser can store a value plain in silence.
-The library's own checks use `peek`, which doesn't count."""
+The library's own checks use `peek`, which doesn't count.
+
+A fold that may store a snapshot notes its *exposure*: whether anything in it has looked at a value, in any way."""
 
 import copy
 import re
+import threading
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any, Generic, NamedTuple, NoReturn, Self, TypeVar, final
@@ -50,6 +53,28 @@ class Tally:
 current_tally: ContextVar[Tally | None] = ContextVar("sierradb_tally", default=None)
 
 
+class Exposure:
+    """Notes whether a personal value is looked at within its `with` blocks. An enclosing Exposure notes that too."""
+
+    __slots__ = "_token", "is_exposed"
+
+    def __init__(self) -> None:
+        self.is_exposed = False
+
+    def __enter__(self) -> None:
+        self._token = current_exposure.set(self)
+
+    def __exit__(self, *_: object) -> None:
+        current_exposure.reset(self._token)
+        if self.is_exposed and (outer := current_exposure.get()):
+            outer.is_exposed = True
+
+
+current_exposure: ContextVar[Exposure | None] = ContextVar("sierradb_exposure", default=None)
+# Codecs know no client. This tells them that some client of the process has a secret, so personal fields are in use.
+secret_in_use = threading.Event()
+
+
 @final
 class Personal(Generic[T_co]):
     """A value that is encrypted with its subject's key, and reads as None once that subject is forgotten.
@@ -73,7 +98,7 @@ class Personal(Generic[T_co]):
     @property
     def value(self) -> T_co | None:
         """The value, or None if the subject is forgotten. Raises DecodingError if the field is still sealed."""
-        value = self._reveal()
+        value: T_co | None = peek(self)
         if tally := current_tally.get():
             tally.readings.append(Reading(self._subject, value is None))
         return value
@@ -81,7 +106,7 @@ class Personal(Generic[T_co]):
     @property
     def is_forgotten(self) -> bool:
         """Tells whether the value is gone. Raises DecodingError if the field is still sealed."""
-        return self._reveal() is None
+        return peek(self) is None
 
     @property
     def is_sealed(self) -> bool:
@@ -95,15 +120,15 @@ class Personal(Generic[T_co]):
         return self.value if name == VALUE else self._subject
 
     def get(self, name: str, default: Any = None) -> Any:
-        """Answers to the names of the open form, as a dictionary does."""
-        return self[name] if name in (OPEN, VALUE) else default
+        """Answers to the names of the open form, as a dictionary does. Any other name raises, despite a default."""
+        return self[checked_name(name)]
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Personal):
             return NotImplemented
         if (self._subject, self._box) != (other._subject, other._box):
             return False
-        return self.is_sealed or bool(self._reveal() == other._reveal())
+        return self.is_sealed or bool(peek(self) == peek(other))
 
     def __hash__(self) -> int:
         return hash(self._subject)
@@ -119,13 +144,33 @@ class Personal(Generic[T_co]):
         return converted(self, lambda value: copy.deepcopy(value, memo))
 
     def __reduce_ex__(self, protocol: object) -> NoReturn:
-        raise MisuseError("a Personal can't be pickled, because the copy would outlive `forget`")
+        raise MisuseError("a Personal can't be pickled, because the copy would outlive `forget`: keep its subject")
 
     @classmethod
     def __get_pydantic_core_schema__(cls, source: Any, handler: Any) -> Any:
         from .pydantic import schema_of
 
         return schema_of(source, handler)
+
+
+class OpenForm(dict[str, Any]):
+    """The open form that an upcaster gets. It doesn't print its value, and `get` answers only to its two names."""
+
+    __slots__ = ()
+
+    def get(self, name: str, default: Any = None) -> Any:
+        """Returns the subject or the value."""
+        return self[checked_name(name)]
+
+    def __repr__(self) -> str:
+        return f"{{{OPEN!r}: {super().get(OPEN)!r}, {VALUE!r}: <hidden>}}"
+
+
+def checked_name(name: str) -> str:
+    """Refuses a name that an open form lacks, since a None in its place would read as a forgotten value."""
+    if name not in (OPEN, VALUE):
+        raise MisuseError(f'a personal field has only the names {OPEN} and {VALUE}: look within its ["{VALUE}"]')
+    return name
 
 
 def is_subject(subject: object) -> bool:
@@ -146,7 +191,9 @@ def is_open_form(plain: object) -> bool:
 
 
 def peek(personal: Personal[Any]) -> Any:
-    """Returns the value without noting a reading."""
+    """Returns the value without noting a reading. A fold still notes its exposure."""
+    if exposure := current_exposure.get():
+        exposure.is_exposed = True
     return personal._reveal()
 
 

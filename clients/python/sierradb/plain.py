@@ -42,7 +42,11 @@ def to_plain(value: Any) -> Any:
         return {to_plain(key): to_plain(item) for key, item in value.items()}
     if isinstance(value, set | frozenset):
         return sorted(map(to_plain, value))
-    return list(map(to_plain, value)) if isinstance(value, list | tuple) else value
+    if not isinstance(value, list | tuple):
+        return value
+    if type(value) not in (list, tuple):
+        check_marks(value)
+    return list(map(to_plain, value))
 
 
 def from_plain(kind: Any, plain: Any, renamings: list[str] | None = None) -> Any:
@@ -63,7 +67,8 @@ def from_plain(kind: Any, plain: Any, renamings: list[str] | None = None) -> Any
     if origin is Personal:
         return personal_from_plain(inner[0], plain, renamings)
     if type(plain) is Personal and kind not in (Any, object):
-        return unmarked(plain)
+        meant = getattr(kind, "__supertype__", None) or getattr(kind, "__value__", None)  # of a NewType or an alias
+        return from_plain(meant, plain, renamings) if meant else unmarked(plain)
     if isinstance(origin, type) and dataclasses.is_dataclass(origin):
         return dataclass_from_plain(origin, plain, renamings)
     if origin in (dict, Mapping):

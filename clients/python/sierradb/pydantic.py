@@ -28,12 +28,12 @@ def validate(given: Any, validate_value: Any) -> Personal[Any]:
         return converted(personal_from(given), validate_value)
     except ValidationError as error:
         kinds = sorted({finding["type"] for finding in error.errors()})
-    raise MisuseError(f"the personal value is invalid: {', '.join(kinds)}")
+    raise MisuseError(f"the personal value is invalid: {', '.join(kinds)}. Give it the type that its field declares")
 
 
 def serialize(personal: Any, serialize_value: Any, info: Any) -> Any:
     """Serialises a field. A model may have any object there, since pydantic doesn't validate assignments."""
     if not isinstance(personal, Personal):
-        raise MisuseError(f"expected Personal(subject, value), not a plain {type(personal).__name__}")
+        raise MisuseError(f"a field has a plain {type(personal).__name__}: wrap it, as in Personal(subject, value)")
     dumped = converted(personal, serialize_value)
     return withhold(dumped) if info.mode_is_json() else dumped

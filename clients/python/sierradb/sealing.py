@@ -11,38 +11,49 @@ from .cipher import Key
 from .effects import Operation
 from .errors import MisuseError
 from .forms import MARK_BYTES, draft_of, may_have_forms
-from .model import NewEvent, Word, to_bytes
+from .model import NewEvent, UnwrappedEvent, Word, to_bytes
 from .personal import Tally
+from .screening import needs_screening, screen
 from .session import Session
-from .subjects import keys_for_writing
+from .subjects import check_remembered, keys_for_writing
 
 
-def plain_options(events: Sequence[NewEvent]) -> list[list[Word]] | None:
+def plain_options(session: Session, events: Sequence[NewEvent]) -> list[list[Word]] | None:
     """Returns each event's options, or None if the events need a Sealer. One search covers the content of all."""
     with Tally() as tally:
         options = [event.options() for event in events]
     content = b"".join([word for words in options for word in words[1:4:2] if isinstance(word, bytes)])
+    if UnwrappedEvent in map(type, events) or (session.secrets and needs_screening(events, content)):
+        return None
     return None if tally.readings or may_have_forms(content) or content.find(MARK_BYTES) >= 0 else options
 
 
 class Sealer:
     """The checked events of one commit."""
 
-    def __init__(self, events: Sequence[NewEvent]) -> None:
+    def __init__(self, session: Session, events: Sequence[NewEvent]) -> None:
         self._drafts = [(event, draft_of(event.payload, event.metadata)) for event in events]
         self._keys: dict[str, Key] = {}
+        for event, draft in self._drafts if session.secrets else ():
+            for warning in screen(event, draft):
+                session.warn_once(warning)
 
     def add(self, event: NewEvent) -> None:
         """Adds an event of the library's own, which has no personal field."""
         self._drafts.append((event, draft_of(event.payload, event.metadata)))
 
     def fetch_keys(self, session: Session, deadline: float | None) -> Operation[None]:
-        """Gets the keys of the subjects that have a value. Raises ForgottenError if one of them is forgotten."""
-        if not (subjects := {form.reading.subject: None for _, draft in self._drafts for form in draft.forms}):
-            return
-        if not session.secrets:
+        """Gets the keys of the subjects that have a value. Raises ForgottenError if one of them is forgotten.
+
+        That also holds for the subjects whose values a plain downcast has unwrapped, although they need no key."""
+        subjects = {form.reading.subject: None for _, draft in self._drafts for form in draft.forms}
+        if subjects and not session.secrets:
             raise MisuseError("a personal value needs a secret: pass Client(secrets=[secret]), with 32 random bytes")
-        self._keys = yield from keys_for_writing(session, subjects, deadline)
+        unwrapped = [event.subjects for event, _ in self._drafts if isinstance(event, UnwrappedEvent)]
+        if others := {subject: None for subject in itertools.chain(*unwrapped) if subject not in subjects}:
+            yield from check_remembered(session, others, deadline)
+        if subjects:
+            self._keys = yield from keys_for_writing(session, subjects, deadline)
 
     def sealed(self, request: str) -> list[NewEvent]:
         """Returns the events with the bytes that the request with this key stores."""

@@ -36,6 +36,8 @@ class Lack(NamedTuple):
 
 
 Found: TypeAlias = Key | Lack | Literal[Gone.FORGOTTEN]
+TRIMMED = Lack("is trimmed: exempt sealkey-* from `deletion.rules`, and restore it")
+LOCKED = Lack("opens with none of this client's `secrets`: add the one that made it")
 MISSING = Lack("doesn't exist: the event may have been copied without it")
 
 
@@ -48,7 +50,6 @@ def fetch_keys(
     session: Session, subjects: Iterable[str], *, is_strict: bool = False, **how: Any
 ) -> Operation[dict[str, Found]]:
     """Reads the subjects' keys. If it `is_strict`, a refusal is raised. `how` has options of the session's request."""
-    assert session.secrets
     listed = list(subjects)
     words = 0, 0, "STATE", "COUNT", 1, "FIELDS", 2, "event_name", "payload"
     commands = [("ESCAN", stream_of(subject), *words) for subject in listed]
@@ -66,6 +67,12 @@ def keys_for_writing(session: Session, subjects: Iterable[str], deadline: float 
         yield from create(session, payloads, deadline)
         found |= yield from fetch_keys(session, missing, is_strict=True, deadline=deadline)
     return usable(found)
+
+
+def check_remembered(session: Session, subjects: Iterable[str], deadline: float | None) -> Operation[None]:
+    """Raises if a subject is forgotten, or if the store can't tell. It creates no key, and needs no secret."""
+    found = yield from fetch_keys(session, subjects, is_strict=True, deadline=deadline)
+    usable({subject: one for subject, one in found.items() if one not in (MISSING, LOCKED)})
 
 
 def usable(found: Mapping[str, Found]) -> dict[str, Key]:
@@ -110,14 +117,14 @@ def ask(session: Session, commands: Iterable[Command], tolerated: set[str], **ho
     return replies
 
 
-def found_in(reply: Any, subject: str, secrets: Secrets) -> Found:
+def found_in(reply: Any, subject: str, secrets: Secrets | None) -> Found:
     """Interprets the reply to a read of version 0."""
     if isinstance(reply, Exception):
         return Lack(f"can't be read: {code_of(reply)} {str(reply).removeprefix(code_of(reply) + ' ')}")
     state = as_map(reply)
     if not state[b"events"]:
         starts: dict[bytes, Found] = {b"deleted": Gone.FORGOTTEN, b"whole": MISSING}
-        return starts.get(state[b"start"], Lack("is trimmed: exempt sealkey-* from `deletion.rules`, and restore it"))
+        return starts.get(state[b"start"], TRIMMED)
     [[event_type, payload]] = state[b"events"]
     if event_type == b"$erased" or payload == NO_KEY:
         return Gone.FORGOTTEN
@@ -127,4 +134,4 @@ def found_in(reply: Any, subject: str, secrets: Secrets) -> Found:
         box = None
     if event_type != KEY_TYPE.encode() or not isinstance(box, str):
         return Lack("is malformed: only the libraries may append to its stream")
-    return secrets.unwrap(subject, box) or Lack("opens with none of this client's `secrets`: add the one that made it")
+    return (secrets.unwrap(subject, box) if secrets else None) or LOCKED

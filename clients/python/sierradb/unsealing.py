@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, NoReturn, TypeAlias
 
 from .errors import MisuseError
-from .personal import OPEN, SEALED, SUBJECT, VALUE, Personal, is_open_form, peek
+from .personal import OPEN, SEALED, SUBJECT, VALUE, OpenForm, Personal, is_open_form, is_subject, peek
 
 BOXED = re.compile(f"({SUBJECT.pattern}):")
 # An opener gets a subject and a box, and returns the field, or raises UnreadableError.
@@ -49,7 +49,10 @@ class Unsealer:
         return self
 
     def __reduce_ex__(self, protocol: object) -> NoReturn:
-        raise MisuseError("an event with personal fields can't be pickled, because its keys would outlive `forget`")
+        raise MisuseError(
+            "an event with personal fields can't be pickled, because its keys would outlive `forget`: keep its stream "
+            "and version, and read it again"
+        )
 
 
 def refuse_box(subject: str, box: str) -> NoReturn:
@@ -63,7 +66,7 @@ WITHOUT_SECRETS = Unsealer(refuse_box)
 def with_open_forms(data: Any) -> Any:
     """Returns parsed JSON with an open form in the place of each Personal, except those that are still sealed."""
     if isinstance(data, Personal):
-        return data if data.is_sealed else {OPEN: data.subject, VALUE: peek(data)}
+        return data if data.is_sealed else OpenForm({OPEN: data.subject, VALUE: peek(data)})
     if type(data) is dict:
         return {name: with_open_forms(item) for name, item in data.items()}
     return list(map(with_open_forms, data)) if type(data) is list else data
@@ -71,8 +74,10 @@ def with_open_forms(data: Any) -> Any:
 
 def with_personals(data: Any) -> Any:
     """Reverses `with_open_forms`."""
-    if type(data) is dict:
-        if OPEN in data and is_open_form(data):
+    if type(data) in (dict, OpenForm):
+        if OPEN in data and is_subject(data[OPEN]):
+            if not is_open_form(data):
+                raise MisuseError(f"an upcaster has returned a malformed open form: give it just {OPEN} and {VALUE}")
             return Personal(data[OPEN], data[VALUE])
         return {name: with_personals(item) for name, item in data.items()}
     return type(data)(map(with_personals, data)) if type(data) in (list, tuple) else data

@@ -18,6 +18,8 @@ MISTAKES = {
         "codec", 'self._warn_once(f"the downcast of', 'str(f"the downcast of', "each_warning"),
     "P2 annotations aren't checked": ("marks", "if origin is Personal:\n        raise", "if False:\n        raise",
                                       "without_reading_back"),
+    "P2 a dump's data isn't judged": ("codec", "check_dumped(type(value), data_of(plain))", "pass", "judged_too"),
+    "P2 a subclass isn't checked": ("codec", "else check_all_marks)", "else check_marks)", "each_personal_place"),
     "P2 a serialiser's hook gets the value": ("forms", "VALUE: placeholder}", "VALUE: peek(personal)}", "no_hook"),
     "P2 a value is serialised anywhere": ("forms", "raise MisuseError(OUTSIDE)", "return Tally()", "nothing_else"),
     "P2 a value is printed": ("personal", 'else "hidden"', "else peek(self)", "each_kind_of_class"),
@@ -30,6 +32,10 @@ MISTAKES = {
         "if tally.readings.clear():", "field_in_metadata"),
     "P3 any subject is taken": ("personal", "SUBJECT.fullmatch(", "SUBJECT.match(", "1_to_128"),
     "P3 a short secret is taken": ("cipher", "len(bytes(one)) == SECRET_BYTES", "True", "has_32_bytes"),
+    "P3 a secret of equal bytes is taken": ("cipher", "len(set(bytes(one))) == 1", "False", "of_equal_bytes"),
+    "P7 an unknown name reads as null": (
+        "personal", 'the value."""\n        return self[checked_name(name)]', '"""\n        return super().get(name)',
+        "null_in_silence"),
     "P3 a sealed field is appended": ("forms", "if personal.is_sealed:", "if False:", "passes_upcasters"),
     "P4 a copied sealed_version stays": (
         "forms", "Draft(text, meta and unmarked(meta), [])", "Draft(text, meta, [])", "only_events_with"),
@@ -79,8 +85,9 @@ MISTAKES = {
     "P11 a repeat is refused as forgotten": (
         "deciding", "events, refusal, commit = [], error, decision.commit_of([])", "raise", "subject_is_refused"),
     "P12 a fold stores values": (
-        "folding", "if home and with_sealed_version(read.events):", "if False:", "no_snapshot"),
-    "P12 a dump stores a value": ("folding", "if payload and not tally.readings:", "if payload:", "gets_no_snapshot"),
+        "folding", " or with_sealed_version(read.events)", "", "no_snapshot"),
+    "P12 a dump stores a value": (
+        "folding", "with cache.exposure, Tally() as tally:", "for tally in [Tally()]:", "gets_no_snapshot"),
     "P13 a category hears of no subject": (
         "projecting", 'key.startswith("$ce-") and key != KEYS', "False", "no_filter"),
     "P13 erasures=False hides subjects": (
@@ -98,4 +105,12 @@ MISTAKES = {
     "P15 a span has the message": ("opentelemetry", "if is_private(error):", "if False:", "only_without_a_secret"),
     "P18 each projection reads deletions": (
         "projecting", "forgets = session.secrets is not None", "forgets = True", "what_it_always_has"),
+    "P19 a fold's readings don't count": ("personal", "exposure.is_exposed = True", "pass", "looks_at_any_value"),
+    "P19 an enclosing fold isn't told": ("personal", "outer.is_exposed = True", "pass", "looks_at_any_value"),
+    "P20 a plain downcast ignores forget": (
+        "sealing", "yield from check_remembered(session, others, deadline)", "pass", "honours_forget"),
+    "P21 a mapped field is stored": ("screening", "has_mapped_personal(payload) or ", "", "a_mapper_makes"),
+    "P22 a copy in another case is missed": ("screening", "labels_of(event)]).lower()", "labels_of(event)])",
+                                             "one_warning_each"),
+    "P22 a serialised field is missed": ("screening", "if SERIALISED.search(outside):", "if False:", "warning_each"),
 }

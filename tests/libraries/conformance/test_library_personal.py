@@ -11,7 +11,7 @@ import pytest
 from driver import TESTED, RemoteClient
 from driver_values import Draft, Marked
 from personal import IS_SEALED, OTHER_SECRET, SECRET, VALUE, order_of, requests_of, values
-from sierradb import DecodingError, Group, NewEvent, RefusedError, UnavailableError
+from sierradb import DecodingError, ForgottenError, Group, NewEvent, RefusedError, UnavailableError
 from support import boxes
 from support.timing import DEADLINE_S
 from vectors import VECTORS
@@ -126,6 +126,57 @@ def test_a_downcast_that_is_declared_plain_may_unwrap(app, place):
     assert event.data == {"cents": 1250, "to": VALUE} and "sealed_version" not in event.meta
 
 
+@pytest.mark.parametrize("options", [{}, {"secrets": [OTHER_SECRET]}], ids=["none", "other"])
+def test_a_plain_downcast_honours_forget(app, connect, place, options):
+    """It creates no key, and needn't be able to open one. (Scenario P20.)"""
+    db, (ann, bob) = connect(**options), (place.order(one, encoding="downcast_plain") for one in (place.ann, place.bob))
+    app.append(place.order(place.ann, stream=place.other_stream))
+    db.append(ann, bob)
+    assert not place.stored(f"sealkey-{place.bob}")
+    app.forget(place.ann)
+    for call in lambda: db.append(bob, ann), lambda: db.decide(lambda view: ann):
+        with pytest.raises(ForgottenError) as raised:
+            call()
+        assert raised.value.subject == place.ann
+    assert len(place.stored()) == 2
+
+
+def test_what_a_mapper_makes_of_a_personal_is_refused_with_a_secret(db, watched, lossy, place):
+    """(Scenario P21.)"""
+    mapped = {"value": VALUE, "subject": place.ann}
+    plain = [NewEvent(place.stream, "Placed", {"to": [mapped]}), NewEvent(place.stream, "Placed", 1, metadata=mapped),
+             NewEvent(place.stream, "Placed", json.dumps(mapped).replace("subject", "\\u0073ubject").encode())]
+    for event in *plain, Draft(place.stream, "Placed", order_of(place.bob) | {"by": mapped}):
+        assert_refused(watched.append, event, proxy=lossy[0])
+    db.append(*plain)
+    genuine = [mapped | {"unit": 1}, mapped | {"subject": "two words"}, mapped | {"subject": 1}, json.dumps(mapped)]
+    watched.append(NewEvent(place.stream, "Noted", genuine), place.order(place.ann, mapped))
+    assert len(place.stored()) == 5
+
+
+def test_a_copied_value_and_a_serialised_personal_get_one_warning_each(logged, store, place):
+    """Each event type is warned of once. Names and short strings within a value don't count. (Scenario P22.)"""
+    db = RemoteClient(logged.driver, *store.urls(), secrets=[SECRET], timeout=DEADLINE_S)
+    word = "quince.yard"
+    order = order_of(place.ann, {"postcode": ["Zwolle", word]})
+    harmless = Draft(place.stream, "Placed", order | {"postcode": "Zwolle", "gone": Marked(place.bob)})
+    suspects = [Draft(place.stream, "Copied", order | {"label": f"To {word.upper()}!"}),
+                Draft(place.stream, "Described", order, metadata={"by": word}),
+                Draft(place.stream, "Tagged", order, tags=[word]), Draft(f"{place.category}-{word}", "Named", order),
+                NewEvent(place.stream, "Stringified", {"to": json.dumps(OPEN_FORM).upper()})]
+    before = logged.text()
+    db.append(harmless)
+    assert logged.text() == before
+    for event in suspects:
+        texts = [logged.text()]
+        for _ in range(2):
+            db.append(event)
+            texts.append(logged.text())
+        assert texts[0] != texts[1] == texts[2], event.type
+    assert "quince" not in logged.text().lower()
+    db.close()
+
+
 @pytest.mark.parametrize("injected", INJECTIONS.values(), ids=INJECTIONS)
 def test_a_reserved_name_from_a_user_s_input_is_refused(watched, lossy, place, injected):
     """(Scenario P3.)"""
@@ -190,7 +241,13 @@ def test_a_subject_has_1_to_128_of_its_characters(watched, lossy, place):
 @pytest.mark.parametrize("size", [0, 16, 31, 33, 64])
 def test_a_secret_has_32_bytes(connect, size):
     """(Scenario P3.)"""
-    assert_refused(lambda: connect(secrets=[SECRET, bytes(size)]))
+    assert_refused(lambda: connect(secrets=[SECRET, bytes(range(size))]))
+
+
+def test_a_secret_of_equal_bytes_is_refused(connect):
+    """(Scenario P3.)"""
+    for secret in bytes(32), b"s" * 32:
+        assert_refused(lambda: connect(secrets=[SECRET, secret]))  # noqa: B023
 
 
 def test_only_events_with_personal_fields_have_sealed_version(db, app, place):

@@ -164,6 +164,65 @@ def test_a_state_with_a_personal_value_gets_no_snapshot(client: Client, place: P
     assert list(client.read(sierradb.folding.snapshots_of(place.stream))) == []
 
 
+@pytest.mark.parametrize("way", ["read", "fold", "cached fold", "upcaster", "closure", "is_forgotten", "resumed"])
+def test_a_fold_that_looks_at_any_value_gets_no_snapshot(client: Client, place: Place, way: str,
+                                                         caplog: pytest.LogCaptureFixture) -> None:
+    """The folded stream itself has no personal field."""
+    def evolve(view: Any, _: str, event: Event) -> str:
+        if way in ("fold", "cached fold"):
+            inner = Snapshots(str, 1, "inner") if way == "cached fold" else None
+            return view.fold(place.other_stream, "", lambda _, other: other.data.value, inner)
+        if way == "upcaster":
+            return codec.decode(event).name.value
+        if way == "read":
+            return view.read(place.other_stream)[0].data.value
+        return str(NAME.is_forgotten) if way == "is_forgotten" else NAME.value
+
+    def fold(function: Any) -> None:
+        client.append(NewEvent(place.stream, "Named", {"name": VALUE}))
+        client.decide(lambda view: view.fold(place.stream, "", functools.partial(function, view), snapshots) and None)
+
+    codec, snapshots = Codec(Named), Snapshots(str, 1, "name")
+    codec.upcaster(Named, 1)(lambda old: {"name": Personal(place.ann, old["name"])})
+    client.append(NewEvent(place.other_stream, "Named", Personal(place.ann, VALUE)))
+    if way == "resumed":
+        fold(lambda *_: "plain")
+    fold(evolve)
+    fold(evolve)
+    kept = [event.data for event in client.read(sierradb.folding.snapshots_of(place.stream))]
+    assert kept == ["plain"] * (way == "resumed")
+    assert ["no snapshots" in message for message in caplog.messages] == [True]
+
+
+def test_an_unwrapped_event_is_a_new_event_and_keeps_its_subjects(client: Client, place: Place) -> None:
+    codec = Codec(Named)
+    codec.upcaster(Named, 1)(lambda old: {"name": Personal(place.ann, old["name"])})
+    codec.writes(Named, 1, lambda new: {"name": new["name"].value}, plain=True)
+    event = codec.encode(place.stream, Named(Personal(place.ann, VALUE)))
+    assert NewEvent(place.stream, "Named", {"name": VALUE}) == event != dataclasses.replace(event, type="Other")
+    assert VALUE not in repr(event)
+    client.forget(place.ann)
+    refusal_of(lambda: client.append(dataclasses.replace(event, tags=["copied"])), sierradb.ForgottenError)
+
+
+def test_a_printed_personal_gets_a_warning(client: Client, place: Place, caplog: pytest.LogCaptureFixture) -> None:
+    client.append(NewEvent(place.stream, "Formatted", {"to": f"{NAME}"}),
+                  NewEvent(place.stream, "Dumped", json.dumps([NAME], default=str)))
+    assert [message.split()[0] for message in caplog.messages] == ["Formatted", "Dumped"]
+
+
+def test_nothing_turns_a_value_into_null_in_silence() -> None:
+    assert "only the names" in refusal_of(lambda: NAME.get("street"))
+    made, printed = dataclasses.make_dataclass("Named", [("name", Any)]), []
+    for upcast, advice in [(lambda old: Personal("c1", old.get("street")), "only the names"),
+                           (lambda old: printed.append(f"{old} {[old]}") or {"$personal": "c1"}, "malformed")]:
+        codec = Codec(made)
+        codec.upcaster(made, 1)(lambda old: {"name": upcast(old["name"])})  # noqa: B023
+        event = Event.of(NewEvent("s", "Named", {"name": Personal("c1", {"street": VALUE})}))
+        assert advice in refusal_of(functools.partial(codec.decode, event), DecodingError)
+    assert "c1" in printed[0] and VALUE not in printed[0]
+
+
 def test_a_second_try_doesn_t_keep_the_keys_of_the_first(client: Client, place: Place) -> None:
     client.append(NewEvent(place.stream, "Named", Personal(place.ann, VALUE)))
     seen = []
@@ -255,7 +314,7 @@ def test_so_is_one_in_a_struct_or_in_a_model_that_wasn_t_validated() -> None:
 def test_annotations_that_aren_t_personal_are_no_obstacle() -> None:
     kinds = ["Unknown", "list[Made]", type, Callable[[int], int], "PersonalData", Change[str], list[Personal[str]]]
     made = dataclasses.make_dataclass("Made", [(f"f{number}", kind) for number, kind in enumerate(kinds)])
-    assert Codec(made, reads_back=False).encode("s", made(1, 2, 3, 4, 5, Change(["a"]), [])).payload["f4"] == 5
+    assert Codec(made, reads_back=False).encode("s", made(1, [], 3, 4, 5, Change(["a"]), [])).payload["f4"] == 5
 
 
 def test_msgspec_without_the_hooks_is_refused_with_advice() -> None:

@@ -1,0 +1,184 @@
+"""Interprets annotations, so that marks.py can find each place where one says Personal.
+
+A Hint is an annotation without its wrappers: text is evaluated, aliases are followed, and type variables are filled in.
+Its parts are interpreted only when they are asked for, so it may be recursive. A name that only a type checker knows
+becomes Unknown, and leaves the rest of its annotation usable."""
+
+import builtins
+import functools
+import inspect
+import sys
+import types
+import typing
+from collections.abc import Callable
+from typing import Any
+
+from .personal import Personal
+
+# From Python 3.14 on, reading an annotation evaluates it. The format FORWARDREF then tolerates unknown names.
+UNEVALUATED: dict[str, Any] = {"format": 3} if sys.version_info >= (3, 14) else {}
+# These are known by name, since typing_extensions has its own. The arguments of the opaque ones describe no content.
+WRAPPERS = {"Annotated", "Final", "Required", "NotRequired", "ReadOnly"}
+OPAQUE = {"Literal", "ClassVar", "Callable", "type"}
+# These bound the aliases in a row, and the nesting of type arguments, which a recursive type could make endless.
+ALIASES_MAX, NESTING_MAX = 32, 8
+
+
+class UnknownType(type):
+    """Lets an unknown name be used as a module or as a generic class."""
+
+    def __getattr__(cls, name: str) -> Any:
+        if name.startswith("_") or name == "model_fields":
+            raise AttributeError(name)
+        return stand_in_for(name)
+
+    def __getitem__(cls, arguments: Any) -> Any:
+        return types.GenericAlias(cls, arguments)
+
+
+class Unknown(metaclass=UnknownType):
+    """Stands for a name that can't be resolved."""
+
+
+class Names(dict[str, Any]):
+    """The names that an annotation's text can use."""
+
+    def __missing__(self, name: str) -> Any:
+        return getattr(builtins, name, None) or stand_in_for(name)
+
+
+class Hint:
+    """An annotation of `owner`, a class or an alias. `bound` has the hints for its type variables."""
+
+    def __init__(self, annotation: Any, owner: Any, bound: dict[Any, "Hint"]) -> None:
+        self._annotation, self._owner, self._bound = annotation, owner, bound
+        origin = typing.get_origin(annotation) or annotation
+        self.origin: Any = typing.Union if origin is types.UnionType else origin
+        self.nesting: int = 1 + max((one.nesting for one in bound.values()), default=0)
+        self.key: object = id(annotation), id(owner), tuple(one.key for one in bound.values())
+
+    @functools.cached_property
+    def arguments(self) -> list["Hint"]:
+        """The hints in its brackets."""
+        listed = () if name_of(self.origin) in OPAQUE else typing.get_args(self._annotation)
+        return [hint_of(one, self._owner, self._bound) for one in listed]
+
+    @functools.cached_property
+    def bases(self) -> list["Hint"]:
+        """The generic bases of a class, such as `list[Personal[str]]`."""
+        return [
+            hint_of(base, one, self._variables if one is self.origin else {})
+            for one in self._classes
+            for base in vars(one).get("__orig_bases__", ())
+            if typing.get_origin(base) not in (None, typing.Generic, typing.Protocol)
+        ]
+
+    @functools.cached_property
+    def fields(self) -> dict[str, "Hint"]:
+        """The annotated fields of a class and its bases. Pydantic has already resolved those of its models."""
+        if self._classes and hasattr(self.origin, "__pydantic_validator__") and hasattr(self.origin, "model_fields"):
+            return {name: hint_of(one.annotation, self.origin, {}) for name, one in self.origin.model_fields.items()}
+        found = {
+            name: hint_of(annotation, one, self._variables)
+            for one in reversed(self._classes)
+            for name, annotation in inspect.get_annotations(one, **UNEVALUATED).items()
+            if not name.startswith("__")
+        }
+        for base in self.bases:
+            found |= {name: one for name, one in base.fields.items() if one.is_personal}
+        return found
+
+    @functools.cached_property
+    def personal_fields(self) -> dict[str, "Hint"]:
+        """The fields in which Personal occurs."""
+        return {name: one for name, one in self.fields.items() if one.is_personal}
+
+    @functools.cached_property
+    def is_personal(self) -> bool:
+        """Tells whether Personal occurs in it, at any depth."""
+        return self._mentions(Personal)
+
+    @functools.cached_property
+    def is_unresolved(self) -> bool:
+        """Tells whether an unknown name occurs in it, outside a Personal."""
+        return self._mentions(Unknown)
+
+    @property
+    def _classes(self) -> tuple[type, ...]:
+        return self.origin.__mro__ if isinstance(self.origin, type) else ()
+
+    @functools.cached_property
+    def _variables(self) -> dict[Any, "Hint"]:
+        variables = vars(self.origin).get("__parameters__")
+        return dict(zip(variables, self.arguments, strict=False)) if isinstance(variables, tuple) else {}
+
+    def _mentions(self, kind: type) -> bool:
+        seen, hints = dict[object, Hint](), [self]
+        while hints:
+            hint = hints.pop()
+            if hint.origin is kind:
+                return True
+            if hint.origin is not Personal and hint.key not in seen and hint.nesting <= NESTING_MAX:
+                seen[hint.key] = hint
+                hints += *hint.arguments, *hint.bases, *hint.fields.values()
+        return False
+
+
+def hint_of(annotation: Any, owner: Any, bound: dict[Any, Hint]) -> Hint:
+    """Takes the wrappers off an annotation."""
+    for _ in range(ALIASES_MAX):
+        origin, inner = typing.get_origin(annotation) or annotation, typing.get_args(annotation)
+        if isinstance(annotation, str):
+            annotation = evaluated(annotation, owner, None)
+        elif isinstance(annotation, typing.ForwardRef):
+            annotation = evaluated(annotation.__forward_arg__, owner, annotation.__forward_module__)
+        elif isinstance(annotation, typing.TypeVar):
+            if annotation in bound:
+                return bound[annotation]
+            annotation = attribute_of(annotation, "__bound__") or Any
+        elif inner and name_of(origin) in WRAPPERS:
+            annotation = inner[0]
+        elif type(origin).__name__ == "TypeAliasType":
+            bound = dict(zip(origin.__type_params__, [hint_of(one, owner, bound) for one in inner], strict=False))
+            annotation, owner = attribute_of(origin, "__value__"), origin
+        elif isinstance(annotation, typing.NewType):
+            annotation = annotation.__supertype__
+        else:
+            return Hint(annotation, owner, bound) if inner else Hint(annotation, None, {})
+    return Hint(Unknown, None, {})
+
+
+hint_of_class: Callable[[Any], Hint] = functools.lru_cache(maxsize=4096)(lambda kind: Hint(kind, None, {}))
+
+
+@functools.cache
+def evaluated(text: str, owner: Any, module: str | None) -> Any:
+    """Evaluates an annotation's text, as `typing.get_type_hints` does. If that fails, its words must decide."""
+    names = Names(vars(owner) if isinstance(owner, type) else {})
+    for field in inspect.get_annotations(owner, **UNEVALUATED) if isinstance(owner, type) else ():
+        names.pop(field, None)  # A field's default must not hide a type of the same name.
+    names |= getattr(sys.modules.get(module or getattr(owner, "__module__", "")), "__dict__", {})
+    names |= {one.__name__: one for one in (owner, *getattr(owner, "__type_params__", ())) if one is not None}
+    try:
+        return eval(text, {}, names)
+    except Exception:
+        return Personal if "Personal[" in text else Unknown
+
+
+def stand_in_for(name: str) -> Any:
+    """Returns what a name that is imported only for a type checker most likely means."""
+    return Personal if name == "Personal" else getattr(typing, name) if name in typing.__all__ else Unknown
+
+
+def attribute_of(holder: Any, name: str) -> Any:
+    """Returns an alias's value or a variable's bound, which Python evaluates only now."""
+    try:
+        return getattr(holder, name)
+    except Exception:
+        return Unknown
+
+
+def name_of(origin: Any) -> str | None:
+    """Returns the name of one of Python's own type constructors, or None for anything else."""
+    is_own = getattr(origin, "__module__", None) in ("typing", "typing_extensions", "collections.abc", "builtins")
+    return getattr(origin, "__name__", None) if is_own else None
