@@ -19,15 +19,14 @@ const GCM_OPTIONS = { authTagLength: TAG_BYTES };
 
 /** One subject's key. */
 export class Key {
-  readonly #cipherKey: Buffer;
-  readonly #nonceKey: Buffer;
+  readonly #subject: Buffer;
+  readonly #cipherKey: Uint8Array;
+  readonly #bytes: Buffer;
 
-  constructor(
-    readonly subject: string,
-    bytes: Buffer,
-  ) {
-    this.#cipherKey = bytes.subarray(0, KEY_BYTES / 2);
-    this.#nonceKey = bytes.subarray(KEY_BYTES / 2);
+  constructor(subject: Buffer, bytes: Buffer) {
+    this.#subject = subject;
+    this.#cipherKey = partOf(bytes, 0, KEY_BYTES / 2);
+    this.#bytes = bytes;
   }
 
   /** Boxes a value's JSON. `number` counts the request's boxes from 0. Further associated data must enter the HMAC. */
@@ -36,13 +35,14 @@ export class Key {
     padded.write(json);
     const counter = Buffer.alloc(4);
     counter.writeUInt32BE(number);
-    const hmac = createHmac("sha256", this.#nonceKey).update(counter).update(`${requestId}\0`).update(padded);
-    return encrypt(this.#cipherKey, hmac.digest().subarray(0, NONCE_BYTES), this.subject, padded);
+    const nonceKey = this.#bytes.subarray(KEY_BYTES / 2);
+    const hmac = createHmac("sha256", nonceKey).update(counter).update(`${requestId}\0`).update(padded);
+    return encrypt(this.#cipherKey, hmac.digest().subarray(0, NONCE_BYTES), this.#subject, padded);
   }
 
   /** Returns the padded JSON, or nothing for a bad box. */
   open(box: string): Buffer | undefined {
-    return decrypt(this.#cipherKey, this.subject, box);
+    return decrypt(this.#cipherKey, this.#subject, box);
   }
 }
 
@@ -69,31 +69,43 @@ export class Secrets {
 
   /** Returns the box of a new key. There must be a secret. */
   makeKey(subject: string): string {
-    return encrypt(this.#secrets[0] as KeyObject, randomBytes(NONCE_BYTES), subject, randomBytes(KEY_BYTES));
+    return encrypt(
+      this.#secrets[0] as KeyObject,
+      randomBytes(NONCE_BYTES),
+      Buffer.from(subject),
+      randomBytes(KEY_BYTES),
+    );
   }
 
   /** Returns nothing if no secret fits. */
   openKey(subject: string, box: string): Key | undefined {
+    const associated = Buffer.from(subject);
     for (const secret of this.#secrets) {
-      const bytes = decrypt(secret, subject, box);
-      if (bytes?.length === KEY_BYTES) return new Key(subject, bytes);
+      const bytes = decrypt(secret, associated, box);
+      if (bytes?.length === KEY_BYTES) return new Key(associated, bytes);
     }
     return undefined;
   }
 }
 
-function encrypt(key: KeyObject | Buffer, nonce: Buffer, subject: string, plain: Buffer): string {
-  const cipher = createCipheriv(CIPHER, key, nonce, GCM_OPTIONS).setAAD(Buffer.from(subject));
+/** A plain view costs less than a Buffer's `subarray`. */
+function partOf(bytes: Buffer, start: number, end: number): Uint8Array {
+  return new Uint8Array(bytes.buffer, bytes.byteOffset + start, end - start);
+}
+
+function encrypt(key: KeyObject | Uint8Array, nonce: Buffer, subject: Buffer, plain: Buffer): string {
+  const cipher = createCipheriv(CIPHER, key, nonce, GCM_OPTIONS).setAAD(subject);
   return Buffer.concat([nonce, cipher.update(plain), cipher.final(), cipher.getAuthTag()]).toString("base64");
 }
 
-function decrypt(key: KeyObject | Buffer, subject: string, box: string): Buffer | undefined {
+function decrypt(key: KeyObject | Uint8Array, subject: Buffer, box: string): Buffer | undefined {
   const bytes = Buffer.from(box, "base64");
   // Node's decoder skips what isn't base64.
   if (bytes.length < NONCE_BYTES + TAG_BYTES || bytes.toString("base64") !== box) return undefined;
-  const decipher = createDecipheriv(CIPHER, key, bytes.subarray(0, NONCE_BYTES), GCM_OPTIONS);
-  decipher.setAAD(Buffer.from(subject)).setAuthTag(bytes.subarray(-TAG_BYTES));
-  const plain = decipher.update(bytes.subarray(NONCE_BYTES, -TAG_BYTES));
+  const tagStart = bytes.length - TAG_BYTES;
+  const decipher = createDecipheriv(CIPHER, key, partOf(bytes, 0, NONCE_BYTES), GCM_OPTIONS);
+  decipher.setAAD(subject).setAuthTag(partOf(bytes, tagStart, bytes.length));
+  const plain = decipher.update(partOf(bytes, NONCE_BYTES, tagStart));
   try {
     decipher.final();
     return plain;

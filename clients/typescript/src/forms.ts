@@ -100,9 +100,10 @@ function replaceAll(json: unknown, replace: (object: Record<string, unknown>) =>
     for (const name of Object.keys(container)) {
       const value = container[name];
       if (typeof value !== "object" || value instanceof Personal) continue;
-      const personal = isRecord(value) && replace(value);
+      const isObject = isRecord(value);
+      const personal = isObject && replace(value);
       if (personal) container[name] = personal;
-      else if (Array.isArray(value) || isRecord(value)) containers.add(value);
+      else if (isObject || Array.isArray(value)) containers.add(value);
     }
   }
   return root.json;

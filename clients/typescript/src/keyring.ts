@@ -19,6 +19,7 @@ import type { Limits, RequestOptions, Session } from "./session.js";
 
 const PIPELINE_KEYS_MAX = 1000;
 const KEY_FIELDS = ["FIELDS", 2, "event_name", "payload"];
+const ONLY_VERSION = Buffer.from('{"sealed_version":1}');
 const MISSING = "is missing";
 const LOCKED = "fits none of the client's secrets";
 
@@ -126,7 +127,7 @@ export class Keyring {
     const [type, payload = ""] = events[0] ?? [];
     if (!type) return `${start}` === "deleted" ? null : `${start}` === "trimmed" ? "is trimmed" : MISSING;
     if (`${type}` === "$erased") return null;
-    const json = parse(Buffer.from(payload));
+    const json = inspected(() => JSON.parse(`${payload}`));
     if (isRecord(json) && !Object.keys(json).length) return null;
     if (!isRecord(json) || typeof json.key !== "string") return "is malformed";
     return this.secrets?.openKey(subject, json.key) ?? LOCKED;
@@ -146,6 +147,7 @@ function requireKey(subject: string, found: Found): Key {
 }
 
 function isSealed(row: Row): boolean {
+  if (ONLY_VERSION.equals(row[4])) return true;
   return mayHaveVersion(row[4]) && (parse(row[4]) as { sealed_version?: unknown } | null)?.sealed_version === 1;
 }
 

@@ -10,7 +10,8 @@ export type Command = readonly [name: string, ...words: Word[]];
 
 /** Marks a command whose reply is a page of events, which is parsed faster with text than with Buffers. */
 export function wantingText(command: Command): Command {
-  return Object.assign(command, { wantsText: true });
+  (command as { wantsText?: boolean }).wantsText = true;
+  return command;
 }
 
 /** RESP2 sends a map as a flat array. */

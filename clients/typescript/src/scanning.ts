@@ -40,7 +40,8 @@ export class Scan {
 
   /** Returns the text with other JSON in place of each field for which `replace` returns some. */
   replacing(replace: (field: Field) => string | undefined): string {
-    let [result, at] = ["", 0];
+    let result = "";
+    let at = 0;
     for (const field of this.fields) {
       const json = replace(field);
       if (json === undefined) continue;
@@ -167,12 +168,15 @@ function jsonMatching(pattern: RegExp, bytes: string | Buffer): string | undefin
 function visitObjects(text: string, visit: (object: JsonObject) => void): void {
   // The containers that are open. An array gets no members, because no colon is directly within it.
   const open: JsonObject[] = [];
-  let [stringStart, stringEnd] = [0, 0];
+  const hasEscapes = text.includes("\\");
+  let stringStart = 0;
+  let stringEnd = 0;
   for (let at = 0; at < text.length; at++) {
     const code = text.charCodeAt(at);
     if (code === QUOTE) {
       stringStart = at;
-      for (at++; text.charCodeAt(at) !== QUOTE; at++) if (text.charCodeAt(at) === BACKSLASH) at++;
+      if (!hasEscapes) at = text.indexOf('"', at + 1);
+      else for (at++; text.charCodeAt(at) !== QUOTE; at++) if (text.charCodeAt(at) === BACKSLASH) at++;
       stringEnd = at + 1;
     } else if (code === OPEN_BRACE || code === OPEN_BRACKET) {
       open.push({ members: [], start: at, end: at });
