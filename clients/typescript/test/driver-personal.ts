@@ -25,7 +25,7 @@ const FORMATS: Record<string, [write: (data: Json) => string | Buffer, read?: (b
 };
 
 /** Returns the codec for a new event of the suite, unless the library's own JSON is wanted. */
-export function codecFor({ type, data, encoding = "json" }: Json): Codec | undefined {
+export function codecFor({ type, encoding = "json" }: Json): Codec | undefined {
   if (encoding === "json") return undefined;
   const [write, read = String] = FORMATS[encoding] ?? [];
   if (write) {
@@ -36,17 +36,22 @@ export function codecFor({ type, data, encoding = "json" }: Json): Codec | undef
     };
   }
   const copies = encoding === "downcast_copy";
-  const downcast = ({ cents, to }: Json) => (copies ? { cents, to, copy: to.value } : { cents, to: to.value });
-  const upcaster = ({ cents, to }: Json) => ({ cents, to: copies ? to : new Personal(data.to.subject, to) });
+  // The older version has no subject. Each event is read back right after its downcast, which therefore notes it.
+  let subject = "";
+  const downcast = ({ cents, to }: Json) => {
+    subject = to.subject;
+    return copies ? { cents, to, copy: to.value } : { cents, to: to.value };
+  };
+  const upcaster = ({ cents, to }: Json) => ({ cents, to: copies ? to : new Personal(subject, to) });
   const writes = { version: 1, downcast, plain: encoding === "downcast_plain" };
   return jsonCodec({ [type]: { upcasters: [upcaster], writes } });
 }
 
-/** A client has one codec, so each encoding gets a further client. The codec of a downcast knows its subject. */
+/** A client has one codec, so each encoding gets a further client. */
 export function twinsOf(urls: string[], options: ClientOptions): (draft: Json) => Client {
   const made = new Map<string, Client>();
   return (draft) => {
-    const name = `${draft.encoding} ${draft.type} ${draft.data?.to?.subject}`;
+    const name = `${draft.encoding} ${draft.type}`;
     const checks = draft.encoding !== "unchecked";
     const twin = made.get(name) ?? new Client(urls, { ...options, codec: codecFor(draft), checks });
     made.set(name, twin);

@@ -22,6 +22,7 @@ MISTAKES = {
     "P3 a field may be within another": ("scanning", "?? -1) > object.start", "?? -1) > Infinity", "within_another"),
     "P3 a subject may have a colon": ("personal", r"[\w.{}-]", r"[\w.{}:-]", "1_to_128"),
     "P3 a secret may be longer": ("boxes", "byteLength === SECRET_BYTES", "byteLength >= SECRET_BYTES", "32_bytes"),
+    "P3 a secret may have equal bytes": ("boxes", ".size === 1", ".size === 0", "of_equal_bytes"),
     "P3 without a secret a value is plain": (
         "keyring", "if (subjects.size && !this.hasSecret) throw",
         "if (!this.hasSecret) return words.map((w) => (w instanceof Scan ? w.replacing(() => undefined) : w)); //",
@@ -81,4 +82,8 @@ MISTAKES = {
     "P15 a handler's message is logged": ("working", "describe(session.shown(error))", "describe(error)", "no_log"),
     "P15 a handler's message is stored": ("consumer", "this.session.shown(error)", "error", "no_log"),
     "P18 a projection always reads keys": ("projecting", "session.keyring.isConfigured", "true", "always_has"),
+    "P20 a plain downcast ignores forget": ("committing", "unwrapped.length || ", "", "honours_forget"),
+    "P21 a mapper's object passes": ("leaks", "hasLookalike(outside) || ", "", "a_mapper_makes"),
+    "P22 a copy is silent": ("leaks", "forms && hasCopy(plain, forms)", "false", "one_warning_each"),
+    "P22 a printed Personal is silent": ("leaks", "PRINTED.test(plain)", "false", "one_warning_each"),
 }
