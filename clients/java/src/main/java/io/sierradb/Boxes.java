@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.nio.ByteBuffer;
 import java.security.GeneralSecurityException;
+import java.util.Arrays;
 import java.util.Base64;
 import java.util.Optional;
 import javax.crypto.AEADBadTagException;
@@ -58,7 +59,9 @@ final class Boxes {
   private static byte[] decode(String box) {
     try {
       byte[] bytes = Base64.getDecoder().decode(box);
-      return Base64.getEncoder().encodeToString(bytes).equals(box) ? bytes : new byte[0];
+      // Only the bytes after the last group of three can be written in more than one way.
+      byte[] rest = Arrays.copyOfRange(bytes, bytes.length - bytes.length % 3, bytes.length);
+      return box.endsWith(Base64.getEncoder().encodeToString(rest)) ? bytes : new byte[0];
     } catch (IllegalArgumentException e) {
       return new byte[0];
     }

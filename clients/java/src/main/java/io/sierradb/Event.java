@@ -185,7 +185,10 @@ public final class Event<E> implements Batch.Item<E> {
       if (!sealedVersion.equals(Metadata.SEALED_VERSION)) {
         throw new Refusal("it has an unknown sealed_version: upgrade this reader");
       }
-      return Forms.OF_SEALED_EVENT.with(true, () -> codec.decode(opener.open(payload())));
+      Payload stored = payload();
+      Forms.Opened opened = opener.open(stored);
+      var open = new Payload(stored.type(), stored.schemaVersion(), opened.payload());
+      return Forms.OF_SEALED_EVENT.with(opened, () -> codec.decode(open));
     } catch (RuntimeException e) {
       String problem = e instanceof Refusal ? e.getMessage() : e.getClass().getName();
       throw new DecodingException(stream(), version(), type(), problem, null);

@@ -49,6 +49,9 @@ public final class Metadata {
   static final String SEALED_VERSION = "1";
 
   private static final String SEALED = "sealed_version";
+  // Most events with personal fields have just this metadata, which then needs no scan.
+  private static final byte[] ONLY_SEALED =
+      ("{\"" + SEALED + "\":" + SEALED_VERSION + "}").getBytes(UTF_8);
   private static final byte[][] SEALED_NAME = {SEALED.getBytes(UTF_8)};
   private static final byte[][] SCHEMA_NAME = {"schema_version".getBytes(UTF_8)};
   private static final JsonSerializer<Object> NO_PERSONAL =
@@ -116,7 +119,7 @@ public final class Metadata {
 
   /** Returns the stated schema version: 1 if there is none, and 0 if it isn't a number. */
   int schemaVersion() {
-    if (!JsonScanner.mayHaveName(bytes, SCHEMA_NAME)) {
+    if (Arrays.equals(bytes, ONLY_SEALED) || !JsonScanner.mayHaveName(bytes, SCHEMA_NAME)) {
       return 1;
     }
     return asMap().getOrDefault("schema_version", 1) instanceof Number number
@@ -156,6 +159,9 @@ public final class Metadata {
 
   /** Returns the JSON of the entry {@code sealed_version}. */
   Optional<String> sealedVersion() {
+    if (Arrays.equals(bytes, ONLY_SEALED)) {
+      return Optional.of(SEALED_VERSION);
+    }
     if (!JsonScanner.mayHaveName(bytes, SEALED_NAME)) {
       return Optional.empty();
     }

@@ -59,7 +59,7 @@ final class Opener {
       for (var item : page) {
         if (item instanceof Event<?> event && !event.isRaw() && event.isSealed()) {
           Forms found = scans.computeIfAbsent(event.storedBytes(), Forms::in);
-          boxesIn(found).forEach(form -> subjects.add(form.subject()));
+          found.boxes().forEach(form -> subjects.add(form.subject()));
         }
       }
     }
@@ -73,7 +73,7 @@ final class Opener {
   }
 
   /** Returns the payload of an event that has {@code sealed_version}, as its codec gets it. */
-  Payload open(Payload stored) {
+  Forms.Opened open(Payload stored) {
     Forms found = scans.get(stored.bytes());
     found = found == null ? Forms.in(stored.bytes()) : found;
     if (found.hasStrayName() || found.hasNested()) {
@@ -81,9 +81,9 @@ final class Opener {
           "one of its personal fields is malformed: write such events only with a library");
     }
     warnOfValues(stored, found);
-    List<Form> boxes = boxesIn(found);
+    List<Form> boxes = found.boxes();
     if (boxes.isEmpty() || leavesSealed) {
-      return stored;
+      return new Forms.Opened(stored.bytes(), found.all().size());
     }
     if (!hasSecrets) {
       throw new Refusal(
@@ -94,7 +94,7 @@ final class Opener {
             stored.bytes(),
             boxes,
             form -> Forms.open(form.subject(), keys.get(form.subject()).open(cipher, form.box())));
-    return new Payload(stored.type(), stored.schemaVersion(), open);
+    return new Forms.Opened(open, found.all().size());
   }
 
   /** Looks at the payload of any other event. */
@@ -105,15 +105,11 @@ final class Opener {
   }
 
   private void warnOfValues(Payload stored, Forms found) {
-    if (found.all().stream().anyMatch(Form::hasValue)) {
+    if (found.hasOpenValue()) {
       warn.accept(
           "an event of the type %s is stored with a plain personal value, which forget won't remove:"
                   .formatted(stored.type())
               + " erase it, and write such events with this library");
     }
-  }
-
-  private static List<Form> boxesIn(Forms found) {
-    return found.all().stream().filter(Form::isSealed).toList();
   }
 }

@@ -265,7 +265,8 @@ final class SealingTest {
             Forms.in(bytes).all().stream().filter(Forms.Form::isSealed).toList(),
             form -> Forms.open(form.subject(), KEY.open(new Boxes(), form.box())));
     var payload = new Payload(like.getClass().getSimpleName(), open);
-    return Forms.OF_SEALED_EVENT.with(true, () -> codec.decode(payload)).orElseThrow();
+    var opened = new Forms.Opened(open, Forms.countIn(open));
+    return Forms.OF_SEALED_EVENT.with(opened, () -> codec.decode(payload)).orElseThrow();
   }
 
   /** Looks through escapes, and through the zeros of UTF-16 and of the binary factory. */

@@ -35,18 +35,23 @@ public final class Forms {
     }
   }
 
+  /** The payload that the client gives to a codec, and how many forms it has. */
+  public record Opened(byte[] payload, int forms) {}
+
   public static final String OPEN = "$personal";
   public static final String VALUE = "value";
   public static final String SEALED = "$sealed";
 
   /** Is bound while a codec decodes an event whose metadata has {@code sealed_version}. */
-  public static final Scoped<Boolean> OF_SEALED_EVENT = new Scoped<>();
+  public static final Scoped<Opened> OF_SEALED_EVENT = new Scoped<>();
 
   private static final byte[][] NAMES = {OPEN.getBytes(UTF_8), SEALED.getBytes(UTF_8)};
   private static final int SUBJECT_LENGTH_MAX = 128;
 
   private final byte[] payload;
   private final List<Form> all = new ArrayList<>();
+  private final List<Form> boxes = new ArrayList<>();
+  private boolean hasOpenValue;
   private boolean hasStrayName;
   private boolean hasNested;
 
@@ -64,6 +69,15 @@ public final class Forms {
     return JsonScanner.mayHaveName(payload, NAMES);
   }
 
+  /** Counts a payload's forms. The payload that the client has just opened needs no scan. */
+  public static int countIn(byte[] payload) {
+    Opened opened = OF_SEALED_EVENT.get();
+    if (opened != null && opened.payload == payload) {
+      return opened.forms;
+    }
+    return mayBeIn(payload) ? in(payload).all.size() : 0;
+  }
+
   /** Tells whether the JSON has a form, or a stray name. */
   public static boolean hasReservedName(byte[] json) {
     if (!mayBeIn(json)) {
@@ -75,11 +89,11 @@ public final class Forms {
 
   /** Tells whether a box's content is a value: JSON that is not null, and has no reserved name. */
   public static boolean isValue(byte[] json) {
-    var found = new Forms(json);
-    return JsonScanner.scan(json, found::visit)
-        && !found.hasStrayName
-        && found.all.isEmpty()
-        && !new String(json, UTF_8).strip().equals("null");
+    int first = 0;
+    while (first < json.length && json[first] <= ' ') {
+      first++;
+    }
+    return JsonScanner.isJson(json) && json[first] != 'n' && !hasReservedName(json);
   }
 
   public static boolean isSubject(String text) {
@@ -98,11 +112,11 @@ public final class Forms {
   }
 
   public static byte[] open(String subject, byte[] value) {
-    var form = new ByteArrayOutputStream();
-    form.writeBytes(("{\"$personal\":\"" + subject + "\",\"value\":").getBytes(UTF_8));
-    form.writeBytes(value);
-    form.write('}');
-    return form.toByteArray();
+    byte[] head = ("{\"$personal\":\"" + subject + "\",\"value\":").getBytes(UTF_8);
+    byte[] form = Arrays.copyOf(head, head.length + value.length + 1);
+    System.arraycopy(value, 0, form, head.length, value.length);
+    form[form.length - 1] = '}';
+    return form;
   }
 
   public static byte[] sealed(String subject, String box) {
@@ -125,6 +139,15 @@ public final class Forms {
   /** Returns the forms in the order in which they end. */
   public List<Form> all() {
     return all;
+  }
+
+  /** Returns the sealed ones among them. */
+  public List<Form> boxes() {
+    return boxes;
+  }
+
+  public boolean hasOpenValue() {
+    return hasOpenValue;
   }
 
   public boolean hasStrayName() {
@@ -167,6 +190,10 @@ public final class Forms {
 
   private void add(Form form) {
     hasNested |= !all.isEmpty() && all.get(all.size() - 1).start > form.start;
+    hasOpenValue |= form.hasValue();
     all.add(form);
+    if (form.isSealed()) {
+      boxes.add(form);
+    }
   }
 }

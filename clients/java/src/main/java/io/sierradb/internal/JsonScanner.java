@@ -57,7 +57,7 @@ public final class JsonScanner {
   private static final int END = -1;
 
   private final byte[] json;
-  private final Visitor visitor;
+  private final Visitor visitor; // null if nobody needs the objects
   private int at;
   private Container open;
 
@@ -69,6 +69,11 @@ public final class JsonScanner {
   /** Returns false unless the bytes are JSON. The visitor may have got objects even then. */
   public static boolean scan(byte[] json, Visitor visitor) {
     return new JsonScanner(json, visitor).readDocument();
+  }
+
+  /** Does the same without collecting members, which takes most of a scan's time. */
+  public static boolean isJson(byte[] json) {
+    return scan(json, null);
   }
 
   /** Returns the outermost members, or nothing unless the bytes are a JSON object. */
@@ -175,7 +180,7 @@ public final class JsonScanner {
     if (!readString()) {
       return false;
     }
-    open.name = unquote(json, open.nameStart, at);
+    open.name = visitor == null ? null : unquote(json, open.nameStart, at);
     skipSpace();
     boolean hasColon = take(':');
     skipSpace();
@@ -184,7 +189,7 @@ public final class JsonScanner {
   }
 
   private void endItem() {
-    if (open != null && open.isObject) {
+    if (open != null && open.isObject && visitor != null) {
       open.members.add(new Member(open.name, open.nameStart, open.valueStart, at));
     }
     skipSpace();
@@ -195,7 +200,7 @@ public final class JsonScanner {
     if (!take(open.isObject ? '}' : ']')) {
       return false;
     }
-    if (open.isObject) {
+    if (open.isObject && visitor != null) {
       visitor.visit(open.start, at, open.members);
     }
     open = open.owner;
@@ -244,7 +249,7 @@ public final class JsonScanner {
     if (!take('"')) {
       return false;
     }
-    for (int next = peek(); next >= ' '; next = peek()) {
+    for (int next = skipPlain(); next >= ' '; next = skipPlain()) {
       at++;
       if (next == '"') {
         return isAscii || isUtf8(start, at);
@@ -255,6 +260,16 @@ public final class JsonScanner {
       isAscii &= next < 0x80;
     }
     return false;
+  }
+
+  /** Skips a string's ASCII characters that need no escape, and returns the byte after them. */
+  private int skipPlain() {
+    int end = at;
+    while (end < json.length && json[end] >= ' ' && json[end] != '"' && json[end] != '\\') {
+      end++;
+    }
+    at = end;
+    return peek();
   }
 
   private boolean readEscape() {

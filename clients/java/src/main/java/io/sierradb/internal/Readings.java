@@ -135,7 +135,7 @@ public final class Readings {
     if (found.hasNested()) {
       throw new Refusal(type + " has a personal field within another: mark only the outer one");
     }
-    if (found.hasStrayName() || found.all().stream().anyMatch(Forms.Form::isSealed)) {
+    if (found.hasStrayName() || !found.boxes().isEmpty()) {
       throw new Refusal(
           type
               + " has the reserved name $personal or $sealed. Reject it in a user's input, and"

@@ -191,7 +191,7 @@ public final class JsonCodec<E> implements Codec<E> {
     // In other events, the reserved names are ordinary ones, unless they meet a Personal.
     boolean hasForms =
         Forms.OF_SEALED_EVENT.get() != null || payload.schemaVersion() < schema.newest();
-    int forms = hasForms && Forms.mayBeIn(bytes) ? Forms.in(bytes).all().size() : 0;
+    int forms = hasForms ? Forms.countIn(bytes) : 0;
     try {
       return Optional.of(read(payload.type(), schema.kind(), bytes, forms));
     } catch (RuntimeException e) {
