@@ -85,5 +85,5 @@ MISTAKES = {
     "P20 a plain downcast ignores forget": ("committing", "unwrapped.length || ", "", "honours_forget"),
     "P21 a mapper's object passes": ("leaks", "hasLookalike(outside) || ", "", "a_mapper_makes"),
     "P22 a copy is silent": ("leaks", "forms && hasCopy(plain, forms)", "false", "one_warning_each"),
-    "P22 a printed Personal is silent": ("leaks", "PRINTED.test(plain)", "false", "one_warning_each"),
+    "P22 a serialised Personal is silent": ("leaks", r"/\$personal/i.test(plain)", "false", "one_warning_each"),
 }
