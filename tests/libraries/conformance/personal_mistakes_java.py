@@ -8,9 +8,6 @@ MISTAKES = {
     "P1 only one order of members": ("internal/Forms", "1 - members.indexOf(mark)", "1", "each_spelling"),
     "P2 readings aren't counted": ("internal/Readings", "!sorted(written).equals(sorted(noted))", "false", "plain_is"),
     "P2 any downcast may unwrap": ("jackson/JsonCodec", "if (!isPlain)", "if (false)", "plain_is"),
-    "P2 a plain downcast ignores forget": ("Commit", "unwrapped.addAll(encoded.unwrapped());", "", "honours_forget"),
-    "P2 a mapped Personal passes": ("Copies", "hasMapped(outside) ||", "", "what_a_mapper"),
-    "P2 a copy gets no warning": ("Copies", "hasCopy(outside, names)", "false", "a_copied_value"),
     "P3 a secret of equal bytes": ("ClientBuilder", "ClientBuilder::hasEqualBytes", "one -> false", "equal_bytes"),
     "P3 an injected form stands in": ("internal/Readings", "noted.size() != forForms", "false", "stand_in"),
     "P3 a stray name passes": ("internal/Readings", "found.hasStrayName() ||", "", "reserved_name"),
@@ -52,4 +49,7 @@ MISTAKES = {
     "P15 a span has a message": ("opentelemetry/TracingHooks", "Redaction.IN_HOOK.get() == null", "true",
                                  "reaches_no_log"),
     "P18 every projection looks for subjects": ("Projection", "session.secrets == null ?", "false ?", "always_has"),
+    "P20 a plain downcast ignores forget": ("Commit", "unwrapped.addAll(encoded.unwrapped());", "", "honours_forget"),
+    "P21 a mapped Personal passes": ("Copies", "hasMapped(outside) ||", "", "what_a_mapper"),
+    "P22 a copy gets no warning": ("Copies", "hasCopy(outside, names)", "false", "a_copied_value"),
 }
