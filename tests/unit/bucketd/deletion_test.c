@@ -195,6 +195,8 @@ START_TEST(a_round_plans_only_the_segments_with_new_deletions)
         bucket_run_send(run, 0, name, 1);
     }
     bucket_run_settle(run);
+    ck_assert_uint_eq(planning_ms(run), 0);
+    ck_assert_uint_eq(delete_in(run, "0", DELETION_KEEP, 0), 1);
     ck_assert_uint_gt(planning_ms(run), STREAMS / 64 * 2 / 3);
     ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, 1), 1);
     ck_assert_uint_lt(planning_ms(run), STREAMS / 64 / 3);

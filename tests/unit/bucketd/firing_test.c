@@ -99,9 +99,11 @@ END_TEST
 
 START_TEST(it_waits_for_disk_space)
 {
+    /* Their events need more than the newest segment and the one that is prepared. */
+    enum { SCHEDULES = 500 };
     struct bucket_run *run = open_run("");
     char name[16];
-    for (unsigned i = 0; i < 200; i++) {
+    for (unsigned i = 0; i < SCHEDULES; i++) {
         snprintf(name, sizeof name, "s%u", i);
         schedule(run, name, 60000);
     }
@@ -110,7 +112,7 @@ START_TEST(it_waits_for_disk_space)
     ck_assert_uint_gt(stats_of(run).timers, 0);
     run->no_room_in = NULL;
     let_pass(run, 60000 * NS_PER_MS);
-    for (unsigned i = 0; i < 200; i++) {
+    for (unsigned i = 0; i < SCHEDULES; i++) {
         snprintf(name, sizeof name, "s%u", i);
         check_stream(run, name, 0, "ee");
     }
