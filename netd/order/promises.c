@@ -172,7 +172,7 @@ enum order_step promises_heads(struct promises *promises, struct store_end *end,
     if (promises->heads.open == 0)
         begin_poll(promises);
     order_waiter_join(waiter, promises->heads.begun >= end->poll ? &promises->heads.now
-                                                                  : &promises->heads.next);
+                                                                 : &promises->heads.next);
     return ORDER_PENDING;
 }
 
