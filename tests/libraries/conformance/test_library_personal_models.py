@@ -12,7 +12,6 @@ from driver import TESTED, RemoteClient
 from personal import SECRET, VALUE, names_a_key, requests_of, values
 from sample_model import THROW
 from sierradb import Erasure, NewEvent, RefusedError
-from support.node import wait_for
 from support.timing import DEADLINE_S
 
 slow = pytest.mark.slow
@@ -235,26 +234,56 @@ def test_a_model_that_may_not_hear_of_subjects_fails(connect, orders, embedded, 
         model.start().ended.result(DEADLINE_S)
 
 
-def test_an_instance_without_forget_applies_nothing_after_one_with_it(app, db, orders, sql, place):
-    """It would move the checkpoint past forgotten subjects. The older one runs while the newer one starts and stops.
-    (Scenario P14.)"""
-    old, new = orders(db, sql, forgets=False), orders(app, sql)
-    running = old.start()
+@pytest.fixture(params=["gains forget", "loses forget"])
+def releases(request, app, db, orders, sql):
+    """Returns two definitions of one model, of which only one has `forget`."""
+    both = orders(db, sql, forgets=False), orders(app, sql)
+    return both if request.param == "gains forget" else both[::-1]
+
+
+def assert_ends_with_advice(instance):
+    with pytest.raises((ValueError, TypeError), match="reset"):
+        instance.ended.result(DEADLINE_S)
+
+
+def test_an_instance_that_disagrees_on_forget_applies_nothing_until_reset(db, releases, place):
+    """An instance without `forget` may have moved the checkpoint past a forgotten subject. (Scenario P14.)"""
+    old, new = releases
+    instance = old.start()
     old.wait_for(db.append(NewEvent(place.stream, "Noted")).position)
-    instance = new.start()
-    new.wait_for(app.append(NewEvent(place.stream, "Noted")).position)
-    wait_for("the row says so", lambda: new.stored("forgets") in (1, "1"))
     instance.stop()
-    assert "setup" not in handlers_called(instance, place)
+    before, position = old.stored("forgets"), db.append(NewEvent(place.stream, "Noted")).position
+    assert_ends_with_advice(new.start())
+    assert old.status().position < position and old.stored("forgets") == before
+    new.reset()
+    instance = new.start()
+    new.wait_for(position)
+    assert handlers_called(instance, place) == ["setup", "apply", "apply"]
+    assert {str(before), str(new.stored("forgets"))} == {"1", "None"}
+    assert_ends_with_advice(old.start())
+
+
+def test_a_running_instance_that_disagrees_on_forget_applies_nothing(db, releases, place):
+    """The row becomes what another instance leaves after its `reset`, at the same checkpoint. (Scenario P14.)"""
+    model = releases[0]
+    instance = model.start()
+    model.wait_for(db.append(NewEvent(place.stream, "Noted")).position)
+    model.store_column(f"forgets = {'NULL' if model.stored('forgets') else 1}")
     position = db.append(NewEvent(place.stream, "Noted")).position
-    with pytest.raises((ValueError, TypeError)):
-        running.ended.result(DEADLINE_S)
-    assert_refused_to_start(lambda: old)
-    assert old.status().position < position
-    old.reset()
-    old.start()
-    old.wait_for(position)
+    assert_ends_with_advice(instance)
+    assert model.status().position < position and handlers_called(instance, place) == ["setup", "apply"]
+
+
+def test_forgets_is_set_by_the_setup_that_succeeds(db, releases, place):
+    """The first instance creates the row, but its `setup` fails. So the second needs no `reset`. (Scenario P14.)"""
+    old, new = releases
+    instance = old.start(lambda call: [THROW])
+    old.wait_until("failing")
+    instance.stop()
     assert old.stored("forgets") is None
+    new.start()
+    new.wait_for(db.append(NewEvent(place.stream, "Noted")).position)
+    assert_ends_with_advice(old.start())
 
 
 @slow
