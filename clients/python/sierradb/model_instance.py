@@ -128,25 +128,25 @@ class Instance:
         yield from self.table.probe()
         if (yield from self._write_tear()):
             row = yield from self.table.read()
-        row = yield from self._with_forgets(row)
+        self._check_forgets(row)
         self._note_start()
         while self.loop.goes_on():
-            yield from self._step((yield from self._with_forgets(row)))
+            yield from self._step(row)
             yield from self._write_tear()
             if self.loop.goes_on():
                 row = yield from self.table.read()
+                self._check_forgets(row)
 
-    def _with_forgets(self, row: Row | None) -> Operation[Row | None]:
-        """Returns the row once its `forgets` agrees with this instance's handlers."""
-        if row and row.forgets and not self._forgets:
+    def _check_forgets(self, row: Row | None) -> None:
+        """Refuses tables that were set up by other handlers: an instance without `forget` passes forgotten subjects.
+
+        A torn row gets no batch anyway, and may be that of a `setup` which has committed and still runs."""
+        if row and not (row.is_new or row.is_torn) and bool(row.forgets) != self._forgets:
+            built, own = ("with", "lacks") if row.forgets else ("without", "has")
             raise MisuseError(
-                f"{self._name} may have personal values: give its client `secrets` and the model the handler `forget`, "
-                "or call `reset`"
+                f"{self._name} was set up {built} the handler `forget`, which this instance {own}: "
+                "give the model a new name, or stop the other instances and call `reset`"
             )
-        if row and self._forgets and not row.forgets:
-            yield from self.table.note_forgets()
-            return row._replace(forgets=1)
-        return row
 
     def _note_late(self, error: Exception) -> None:
         self._session.log_failure(error, "the read model %s is torn: correct its handler, and call `reset`", self._name)
@@ -177,7 +177,7 @@ class Instance:
         if row is None:
             # The row fixes the filter for good, so the server must have accepted that.
             yield from self._source.confirm("0", retries=self.loop.goes_on)
-            yield from self.table.insert(forgets=self._forgets)
+            yield from self.table.insert()
         elif row.is_torn:
             advice = "a handler has committed, or used `sql` too late. Unless it still runs, call `reset`"
             raise own_error(RuntimeError(advice))
@@ -235,7 +235,7 @@ class Instance:
             item = None
             guard.end_batch(self._note_late)
             yield from call(cursor.close)  # In SQLite, a query that a handler hasn't read to its end keeps a lock.
-            yield from table.advance(mark, page.checkpoint)
+            yield from table.advance(mark, page.checkpoint, forgets=self._forgets if row.is_new else None)
             self._count = min(2 * self._count, PAGE_EVENTS) if page.items else self._count
         except Exception as error:
             guard.end_batch(None)

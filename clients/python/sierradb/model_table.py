@@ -2,8 +2,8 @@
 
 All libraries use the same table and values. The row's checkpoint is "new" until `setup` has run, and then the store's
 full checkpoint. Within a batch's transaction it is a mark: "torn-" and a random text. Only a handler's own commit can
-make a mark visible to others. The source is a digest of the model's key and filter. `forgets` is 1 once an
-instance with the handler `forget` has started, and then keeps out those without one.
+make a mark visible to others. The source is a digest of the model's key and filter. `forgets` is 1 if the
+instance that ran `setup` had the handler `forget`. Only instances that agree with that may go on.
 
 The table is the one in the connection's current schema, where `setup` creates the model's tables too. Each statement
 names that schema, since a bare name would also find the table of a later one in the search path.
@@ -147,17 +147,12 @@ class Table:
             yield from self.link.commit()
             raise MisuseError("a read model needs transactions: `connect` must return a connection without autocommit")
 
-    def insert(self, *, forgets: bool = False) -> Operation[None]:
+    def insert(self) -> Operation[None]:
         """Adds the row of a new model. It fails if another instance has just done that."""
         values = ", ".join(map(literal, (self._name, self._source, NEW)))
         yield from self._begin()
-        rest = f"0, NULL, NULL, '', {1 if forgets else 'NULL'}"
-        yield from self.link.execute(f"INSERT INTO {self._table} VALUES ({values}, {rest})")
+        yield from self.link.execute(f"INSERT INTO {self._table} VALUES ({values}, 0, NULL, NULL, '', NULL)")
         yield from self.link.commit()
-
-    def note_forgets(self) -> Operation[bool]:
-        """Records that the tables may have personal values, so that each instance needs the handler `forget`."""
-        return self._change("forgets = 1", "1 = 1")
 
     def claim(self, row: Row) -> Operation[str | None]:
         """Begins a batch's transaction, in which it locks the row, and returns the mark. None if the row has moved."""
@@ -168,9 +163,11 @@ class Table:
         yield from self.link.rollback()
         return None
 
-    def advance(self, mark: str, checkpoint: str) -> Operation[None]:
-        """Replaces the mark by the new checkpoint, and commits the batch."""
+    def advance(self, mark: str, checkpoint: str, *, forgets: bool | None = None) -> Operation[None]:
+        """Replaces the mark by the new checkpoint, and commits the batch. Only `setup` gives `forgets`."""
         columns = f"checkpoint = {literal(checkpoint)}, moved_ms = {time.time_ns() // 10**6}, {NO_FAILURE}"
+        if forgets is not None:
+            columns += f", forgets = {1 if forgets else 'NULL'}"
         yield from self._replace_mark(mark, columns)
         yield from self.link.commit()
 

@@ -97,7 +97,11 @@ MISTAKES = {
     "P14 forget is optional": (
         "read_models", "if self._source.session.secrets and", "if False and", "if_and_only_if"),
     "P14 an instance without forget goes on": (
-        "model_instance", "row.forgets and not self._forgets", "False", "applies_nothing and embedded"),
+        "model_instance", "bool(row.forgets) != self._forgets", "self._forgets > bool(row.forgets)", "until_reset"),
+    "P14 a model gains forget without a reset": (
+        "model_instance", "bool(row.forgets) != self._forgets", "self._forgets < bool(row.forgets)", "until_reset"),
+    "P14 forgets is checked only at the start": (
+        "model_instance", "                self._check_forgets(row)\n", "", "running_instance_that_disagrees"),
     "P14 a status ignores subjects": (
         "model_watching", "count, forgets=bool(row.forgets)", "count, forgets=False", "status_without_secrets"),
     "P15 a log has the message": ("discretion", "    if is_discreet:\n", "    if False:\n", "reaches_no_log"),
