@@ -6,8 +6,8 @@
 
 import { known } from "./checks.js";
 import type { EventType, Json } from "./events.js";
-import { marked, markOf, revive, stringify } from "./forms.js";
-import { findPlain, isPath } from "./paths.js";
+import { marked, markOf, refuseNested, revive, stringify } from "./forms.js";
+import { findPlain, findUnnamed, hasField, isPath } from "./paths.js";
 import { unwrapping } from "./personal.js";
 import { own, refusal } from "./redacting.js";
 
@@ -57,7 +57,8 @@ export interface Schema<D = unknown> {
   /**
    * The paths of the newest version's personal fields, such as "email" or "lines.*.to", where `*` is any element or
    * member. Each must have a Personal, or be absent or null. An event with a plain value there is refused, and a
-   * stored one can't be decoded unless an upcaster wraps it.
+   * stored one can't be decoded unless an upcaster wraps it. A new event with a Personal at any other path is
+   * refused too. The client warns once if it writes an event while a path has never led to a field.
    */
   personal?: readonly string[];
 }
@@ -77,11 +78,14 @@ export class JsonCodec implements Codec {
   /** The application's names and their schemas, by each stored type. */
   readonly #byType = new Map<string, { name: string; schema: Schema }>();
   readonly #ignored: Set<string>;
+  /** For each of the application's names, the personal paths that have led to a field in no event so far. */
+  readonly #unmatched = new Map<string, Set<string>>();
 
   constructor(schemas: Record<string, Schema>, ignored: readonly string[]) {
     this.#ignored = new Set(ignored);
     for (const [name, schema] of Object.entries(schemas)) {
       checkSchema(name, schema);
+      if (schema.personal) this.#unmatched.set(name, new Set(schema.personal));
       for (const type of new Set([name, ...(schema.aliases ?? []), schema.writes?.type ?? name])) {
         if (this.#byType.has(type)) throw new TypeError(`${type} is already the type of ${this.typeOf(type)}`);
         this.#byType.set(type, { name, schema });
@@ -94,6 +98,11 @@ export class JsonCodec implements Codec {
     if (name !== type) throw refusal(`${type} is none of the codec's types: ${[...this.#byType.keys()]}`);
     const path = findPlain(data, schema?.personal);
     if (path) throw refusal(`${type}.${path} is declared personal, but is plain: pass new Personal(subject, value)`);
+    const unnamed = schema?.personal && findUnnamed(data, schema.personal, type);
+    if (unnamed) {
+      throw refusal(`${unnamed} has a Personal that the schema doesn't name: add its path to personal, or correct one`);
+    }
+    this.#noteMatches(type, data);
     const { version = 1, downcast, plain, type: storedType = type } = schema?.writes ?? {};
     const older = !downcast ? data : plain === true ? unwrapping(() => downcast(data)) : downcast(data);
     const { json = "", isPersonal } = stringify(older);
@@ -106,15 +115,26 @@ export class JsonCodec implements Codec {
   }
 
   decode({ type, schemaVersion, bytes }: Payload): unknown {
-    const { upcasters = [], parse, personal } = this.#byType.get(type)?.schema ?? {};
+    const { name = type, schema } = this.#byType.get(type) ?? {};
+    const { upcasters = [], parse, personal } = schema ?? {};
     const json = upcast(bytes.length ? JSON.parse(bytes.toString()) : undefined, bytes, schemaVersion, upcasters);
     const path = findPlain(json, personal);
     if (path) throw refusal(`${path} is declared personal, but is plain: wrap it in an upcaster, in a new version`);
+    if (personal) this.#noteMatches(name, json);
     return parse ? parse(json) : json;
   }
 
   ignores(storedType: string): boolean {
     return this.#ignored.has(storedType);
+  }
+
+  unmatchedPaths(name: string): Iterable<string> {
+    return this.#unmatched.get(name) ?? [];
+  }
+
+  #noteMatches(name: string, data: unknown): void {
+    const paths = this.#unmatched.get(name);
+    if (paths) for (const path of paths) if (hasField(data, path)) paths.delete(path);
   }
 }
 
@@ -133,15 +153,23 @@ export function upcast(
   const stored = mark ? revive(json, mark) : json;
   if (isNewest) return stored;
   const newest = upcasters.slice(version - 1).reduce((older, step) => step(older), stored);
-  return revive(newest, mark);
+  return refuseNested(revive(newest, mark));
+}
+
+export function checkUpcasters(name: string, upcasters: unknown): void {
+  if (Array.isArray(upcasters)) return;
+  throw new TypeError(`the upcasters of ${name} must be an array of functions, as in [fromVersion1, fromVersion2]`);
 }
 
 /** Throws for unknown fields, and unless the schema writes its newest version, or an older one by a downcast. */
 function checkSchema(name: string, schema: Schema): void {
   const { upcasters = [], aliases = [], personal = [] } = known(`the schema of ${name}`, schema, SCHEMA_FIELDS);
+  checkUpcasters(name, upcasters);
   if (!Array.isArray(aliases)) throw new TypeError(`the aliases of ${name} must be an array of strings`);
   if (!Array.isArray(personal) || !personal.every(isPath)) {
-    throw new TypeError(`personal of ${name} must be an array of paths, as in ["email", "lines.*.to"]`);
+    throw new TypeError(
+      `personal of ${name} must be an array of paths without brackets or empty parts, as in ["email", "lines.*.to"]`,
+    );
   }
   const newest = upcasters.length + 1;
   const writes = schema.writes ?? { version: upcasters.length ? 0 : 1 };

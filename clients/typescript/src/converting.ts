@@ -2,7 +2,8 @@
 //
 // The content passes through the application's codec, if it has one. An event's schema version is in
 // `metadata.schema_version`, and is 1 if that is absent. Upcasters turn the JSON of each version into that of the next.
-// Unless `checks` is off, an event that wouldn't be read back equal is refused before it is sent.
+// Unless `checks` is off, an event that wouldn't be read back equal is refused before it is sent. So is one that
+// couldn't be read once its subjects are forgotten.
 //
 // The readings of personal values are counted while an event is encoded, and must fit the open forms in its payload.
 // Such a payload leaves here as a Scan, which the keyring seals. The library's own checks run outside the count.
@@ -11,10 +12,10 @@
 // the path at which a decoded copy differs. A fold computes a state from events, and snapshots cache that state.
 
 import { isRecord } from "./checks.js";
-import { type Codec, JsonCodec, type Payload, upcast } from "./codec.js";
+import { type Codec, checkUpcasters, JsonCodec, type Payload, upcast } from "./codec.js";
 import { DecodingError } from "./errors.js";
 import { eventOf, type Metadata, type NewEvent, parse, type RecordedEvent, type StoredEvent } from "./events.js";
-import { formsIn, marked, markOf, revive, stringify } from "./forms.js";
+import { formsIn, marked, markOf, personalsIn, refuseNested, revive, stringify } from "./forms.js";
 import type { KeyedRow } from "./keyring.js";
 import { bareName, KEY_TYPE, keyStreamOf } from "./keys.js";
 import { checkLeaks } from "./leaks.js";
@@ -28,6 +29,8 @@ import type { Word } from "./resp.js";
 import { type Scan, scan, withVersion } from "./scanning.js";
 
 const VERSIONS_READ_MAX = 1000;
+/** How many of an event's subjects the check tries to forget alone. Each costs one decoding. */
+const LONE_SUBJECTS_MAX = 4;
 
 /** An event's content for the server. Without a `version`, the metadata's own schema version stays. */
 export interface Content {
@@ -62,6 +65,7 @@ export class Converter {
     if (codec && upcasters) throw new TypeError("a client with a codec takes no upcasters: give them to the codec");
     this.#codec = codec;
     this.#upcasters = new Map(Object.entries(upcasters ?? {}));
+    for (const [type, steps] of this.#upcasters) checkUpcasters(type, steps ?? []);
     this.#checks = checks;
     this.#secretCount = secrets?.length;
   }
@@ -94,6 +98,14 @@ export class Converter {
     if (codec && this.#checks) this.#checkReadBack(codec, event, content, count);
     content.unwrapped = count.unwrapped;
     if (count.unwrapped) this.warnOnce(`the downcast of ${event.type} stores personal values plain, as it declares`);
+    if (codec instanceof JsonCodec) {
+      for (const path of codec.unmatchedPaths(event.type)) {
+        this.warnOnce(
+          `${event.type}.${path} is declared personal, but no event has had that field so far. Unless the field is ` +
+            "optional, correct the path: a plain value at another one is stored plain",
+        );
+      }
+    }
     return content;
   }
 
@@ -216,6 +228,10 @@ export class Converter {
     }
     const lost = codec.typeOf(stored) === type ? findLoss(data, back, type) : type;
     if (lost) throw refusal(`${lost} would be read back as another value: check its parse and its downcast`);
+    if (forms) {
+      const decode = (own: Buffer) => decodeBy(codec, { type: stored, schemaVersion: version as number, bytes: own });
+      checkForgetting(type, forms, back, decode);
+    }
   }
 
   #isDiscreet({ readings, unwrapped }: Count): boolean {
@@ -236,6 +252,34 @@ export class Converter {
   }
 }
 
+/** Throws unless an event that is read back as `back` keeps all of its personal fields when subjects are forgotten. */
+function checkForgetting(type: string, forms: Scan, back: unknown, decode: (bytes: Buffer) => unknown): void {
+  const subjects = new Set(forms.fields.filter(({ content }) => content !== "null").map(({ subject }) => subject));
+  if (!subjects.size) return;
+  const lone = subjects.size > 1 ? [...subjects].slice(0, LONE_SUBJECTS_MAX) : [];
+  const wanted = personalsIn(back).length;
+  for (const forgotten of [subjects, ...lone.map((subject) => new Set([subject]))]) {
+    const text = forms.replacing(({ subject }) =>
+      forgotten.has(subject) ? `{"$personal":"${subject}","value":null}` : undefined,
+    );
+    let kept: number;
+    try {
+      kept = personalsIn(decode(marked(Buffer.from(text)))).length;
+    } catch (cause) {
+      throw refusal(
+        `${type} couldn't be read after forget, which makes personal values null. Let its parse, upcasters and ` +
+          `codec accept a null value: ${reasonOf(cause)}`,
+      );
+    }
+    if (kept < wanted) {
+      throw refusal(
+        `${type} would lose personal fields after forget, which makes their values null: let its parse, upcasters ` +
+          "and codec keep each Personal, and not filter or merge them by value",
+      );
+    }
+  }
+}
+
 function encodeBy(codec: Codec, { type, data }: NewEvent): Content {
   const { type: stored, bytes = "", schemaVersion } = codec.encode({ type, data });
   // Untyped code may return a string or a Uint8Array. Anything else would be sent as its text, without a scan.
@@ -245,7 +289,8 @@ function encodeBy(codec: Codec, { type, data }: NewEvent): Content {
 
 function decodeBy(codec: Codec, payload: Payload): unknown {
   const data = codec.decode(payload);
-  return codec instanceof JsonCodec ? data : revived(data, payload.bytes);
+  const mark = markOf(payload.bytes);
+  return mark && !(codec instanceof JsonCodec) ? refuseNested(revive(data, mark)) : data;
 }
 
 /** Gives the data that was decoded from these bytes its Personal objects. */

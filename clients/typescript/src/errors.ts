@@ -90,7 +90,9 @@ export class ForgottenError extends SierraError {
   override name = "ForgottenError";
 
   constructor(readonly subject: string) {
-    super(`${subject} is forgotten, so none of its personal values can be stored: pass null, or use a new subject`);
+    super(
+      `${subject} is forgotten, so none of its personal values can be stored: pass null, which reads as forgotten, or use a new subject`,
+    );
   }
 }
 

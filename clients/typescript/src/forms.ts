@@ -1,9 +1,9 @@
 // Converts between Personal objects and their open forms, {"$personal": SUBJECT, "value": …}, which codecs write and
 // read. `scan` finds these forms in bytes, as it does the sealed fields that are stored in their place.
 
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 import { isRecord } from "./checks.js";
-import { type Count, isSubject, Personal, readingOf, Sealed } from "./personal.js";
+import { type Count, isSubject, Personal, peek, readingOf, Sealed } from "./personal.js";
 import { refusal } from "./redacting.js";
 import { type Scan, scan, strayName } from "./scanning.js";
 
@@ -59,7 +59,7 @@ export function formsIn(bytes: string | Buffer, { readings }: Count): Scan | und
   if (forms.length === readings.length && nulls(forms) > nulls(readings)) {
     throw refusal(
       "a personal value would be stored as null, which means forgotten. JSON does that to NaN, Infinity and an " +
-        "invalid Date: convert the value first, or pass null",
+        "invalid Date: convert the value first, or leave the whole field out",
     );
   }
   throw refusal(
@@ -83,13 +83,40 @@ export function revive(json: unknown, mark?: Mark): unknown {
     if (isSubject($personal) && Object.keys(object).length === ("value" in object ? 2 : 1)) {
       if (value !== undefined) return new Personal($personal, value);
       throw refusal(
-        "an upcaster or codec has returned an open form without a value: give it one, or null if it is forgotten. " +
-          "Don't spread or clone a Personal",
+        "an upcaster or codec has returned an open form without a value: give it one, or leave the whole field out. " +
+          "A null would read as forgotten. Don't spread or clone a Personal",
       );
     }
     if (mark) throw strayName();
     return undefined;
   });
+}
+
+/** Throws if a personal value has a Personal or an open form within it, which would hide that it is forgotten. */
+export function refuseNested<T>(data: T): T {
+  const values = personalsIn(data).flatMap((one) => (one.isSealed ? [] : [peek(one)]));
+  if (!values.length || !findAll(values, (object) => isSubject(Reflect.get(object, "$personal"))).length) return data;
+  throw refusal("an upcaster or codec has put a personal field within another: wrap only values that are still plain");
+}
+
+/** Returns the Personal objects in the data, each once for every member or element that it is. */
+export function personalsIn(data: unknown): Personal[] {
+  return findAll(data, (object) => object instanceof Personal) as Personal[];
+}
+
+/** Searches objects, arrays, maps and sets, which may have cycles. It doesn't look inside what it has found. */
+function findAll(data: unknown, isWanted: (object: object) => boolean): object[] {
+  const found: object[] = [];
+  const containers = new Set<object>([[data]]);
+  for (const container of containers) {
+    const isCollection = types.isMap(container) || types.isSet(container);
+    for (const part of isCollection ? container : Object.values(container)) {
+      if (typeof part !== "object" || part === null || ArrayBuffer.isView(part)) continue;
+      if (isWanted(part)) found.push(part);
+      else containers.add(part);
+    }
+  }
+  return found;
 }
 
 /** Replaces objects in place, at any depth. What an upcaster or a codec returns may have cycles. */

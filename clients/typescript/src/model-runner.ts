@@ -39,7 +39,7 @@ const STANDBY_MS = 1000;
 /** PostgreSQL's code for a statement in a transaction in which an earlier one has failed. */
 const ALREADY_FAILED = "25P02";
 const TORN = "a handler has committed a part of a batch, or hasn't awaited a query: correct it, and call reset";
-const MUST_FORGET = "its tables may have personal values: give this instance `secrets` and `forget` too, or call reset";
+const REBUILD = "give the model a new name, or stop the other instances and call reset";
 const HANDLER_OF = { event: "apply", erasure: "erase", forgotten: "forget" };
 
 export interface Handlers {
@@ -81,6 +81,7 @@ export class ModelRunner {
   #count = FIRST_COUNT;
   #pauseMs = PAUSE_MS_MIN;
   readonly #tears: Tears;
+  readonly #forgets: boolean;
 
   constructor(
     private readonly model: Model,
@@ -88,6 +89,7 @@ export class ModelRunner {
     private readonly loop: Loop,
   ) {
     this.#tears = new Tears(model);
+    this.#forgets = handlers.forget !== undefined;
   }
 
   /** Resolves once the loop is stopped. Rejects only for a mistake of the application, or if the store refuses it. */
@@ -122,7 +124,6 @@ export class ModelRunner {
   async #follow(driver: Driver): Promise<void> {
     const { session, selection, table } = this.model;
     const stop = this.loop.stop.signal;
-    const forgets = this.handlers.forget !== undefined;
     if (driver.kind === "shared sqlite" && Object.values(this.handlers).some(isAsyncFunction)) {
       throw new Misuse(MUST_NOT_WAIT);
     }
@@ -130,15 +131,14 @@ export class ModelRunner {
       await this.#tears.write(driver);
       const row = await table.read(driver, stop);
       if (row?.isTorn) throw own(new Error(TORN));
-      if (row?.forgets && !forgets) throw new Misuse(`${table.name} has run with a forget handler, so ${MUST_FORGET}`);
-      if (row && forgets && !row.forgets) {
-        await this.#change(driver, table.on(driver).setForgets());
-        continue;
+      if (row && row.checkpoint !== NEW && row.forgets !== this.#forgets) {
+        const built = row.forgets ? "with" : "without";
+        throw new Misuse(`${table.name} was built ${built} a forget handler, unlike this instance: ${REBUILD}`);
       }
       if (row) await this.#advance(driver, row);
       else {
         await selection.confirm(session, "0", stop); // a filter that the store refuses must not get the name
-        await this.#change(driver, table.on(driver).insert(forgets));
+        await this.#change(driver, table.on(driver).insert());
       }
     }
   }
@@ -156,7 +156,7 @@ export class ModelRunner {
   async #apply(driver: Driver, row: ModelRow, batch: Batch, concluded: Promise<void>): Promise<void> {
     const isNew = row.checkpoint === NEW;
     const { calls, to } = batch;
-    const { fence, move, undo } = this.model.table.on(driver).advance(row, to);
+    const { fence, move, undo } = this.model.table.on(driver).advance(row, to, this.#forgets);
     const rollback = await this.#transact(driver, [fence, ...calls.map(({ step }) => step), move], concluded);
     if (rollback?.step === 0) return this.#standBy(driver, row, rollback.error);
     if (rollback && isNew) await this.#change(driver, undo); // `setup` begins afresh, whatever it has committed

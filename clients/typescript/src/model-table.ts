@@ -3,8 +3,8 @@
 // The row is the model's only state. Its `checkpoint` is NEW until `setup` has run, and then the store's checkpoint up
 // to which the tables are complete. Within a batch's transaction it is a random mark, so a mark that others can see
 // means that a handler has committed half a batch: the model is torn. So it is if a handler's query has come after the
-// commit. `source` is a hash of the model's filter. `forgets` is set once an instance with the handler `forget` has
-// started, since one without it would pass forgotten subjects and leave their values in the tables.
+// commit. `source` is a hash of the model's filter. `forgets` tells whether the instance that ran `setup` had the
+// handler `forget`. All others must agree, since one without it passes forgotten subjects and leaves their values.
 //
 // In PostgreSQL, every statement names the connection's current schema. Otherwise `search_path` could lead two
 // deployments, each with tables of its own, to one row. In SQLite they name `main`, because of attached files.
@@ -85,24 +85,22 @@ export class ModelTable {
     };
   }
 
-  insert(forgets: boolean): string {
-    const values = `'${this.name}', '${this.source}', '${NEW}', 0, NULL, NULL, '', ${forgets ? 1 : "NULL"}`;
+  insert(): string {
+    const values = `'${this.name}', '${this.source}', '${NEW}', 0, NULL, NULL, '', NULL`;
     return `INSERT INTO ${this.table} VALUES (${values}) ON CONFLICT DO NOTHING`;
   }
 
   /**
    * Returns the first and the last statement of a batch. The first locks the row, and fails if another instance, `skip`
-   * or `reset` has changed it since it was read. `undo` takes back a mark that has been committed.
+   * or `reset` has changed it since it was read. `undo` takes back a mark that has been committed. Only the batch of
+   * `setup` stores `forgets`.
    */
-  advance(row: ModelRow, to: string): { fence: string; move: string; undo: string } {
+  advance(row: ModelRow, to: string, forgets: boolean): { fence: string; move: string; undo: string } {
     const mark = `checkpoint = '${MARK}${randomBytes(8).toString("hex")}'`;
     const moved = `checkpoint = ${quoted(to)}, moved_ms = ${Date.now()}, failure = NULL, failed_at = NULL`;
+    const identity = row.checkpoint === NEW ? `, forgets = ${forgets ? 1 : "NULL"}` : "";
     const undo = this.#update(`checkpoint = ${quoted(row.checkpoint)}`, mark);
-    return { fence: this.#update(mark, unchanged(row)), move: this.#update(moved, mark), undo };
-  }
-
-  setForgets(): string {
-    return this.#update("forgets = 1", `source = '${this.source}'`);
+    return { fence: this.#update(mark, unchanged(row)), move: this.#update(moved + identity, mark), undo };
   }
 
   fail(row: ModelRow, failure: string, position?: bigint): string {

@@ -43,7 +43,9 @@ export class Personal<T = unknown> {
 
   /** The subject has 1 to 128 of `A-Za-z0-9_.-{}`, and is stored plain. A null value means forgotten. */
   constructor(subject: string, value: T | null) {
-    if (value === undefined) throw refusal("a personal value can't be undefined: pass null, or omit the field");
+    if (value === undefined) {
+      throw refusal("a personal value can't be undefined: leave the whole field out. A null would read as forgotten");
+    }
     this.$personal = checkSubject(subject);
     this.#value = value;
     Object.freeze(Object.defineProperty(this, FINGERPRINT, FINGERPRINT_PROPERTY));

@@ -161,7 +161,7 @@ describe("personal fields", () => {
     await rejects(connect({ hooks: { metadata: () => ({ by: ann() }) } }).append(placed({})), isRefusal);
     equal(await first(connect(), "refused"), undefined);
     throws(() => new Personal(VALUE, "ann"), isRefusal);
-    throws(() => new Personal("ann", undefined), isRefusal);
+    throws(() => new Personal("ann", undefined), /TypeError.*null would read as forgotten/);
     for (const wrong of [secrets[0], "x".repeat(32), ["x".repeat(32)], null]) {
       throws(() => connect({ secrets: wrong as Json }), /an array of 32 bytes each/);
     }
@@ -401,8 +401,89 @@ describe("personal fields", () => {
     const upcasters = [({ email }: Json) => ({ email: { $personal: "ann", value: email } })];
     const upcasting = connect({ codec: codecOf({ personal, upcasters, writes: { version: 2 } }) });
     deepEqual((await first(upcasting, "undeclared-0")).data, { email: ann() });
-    for (const wrong of ["email", [""], ["a..b"], ["lines[*].to"], [1]]) {
+    for (const wrong of ["email", [""], ["a..b"], ["lines[*].to"], ["lines[].to"], ["lines[0]"], ["a."], [1]]) {
       throws(() => codecOf({ personal: wrong as Json }), /an array of paths/);
+    }
+  });
+
+  it("are refused at a path that a schema with paths doesn't name, but are still read there", async () => {
+    const shared = { to: ann() };
+    const cases: [string[], unknown, string][] = [
+      [["adress"], { address: ann() }, "Placed.address"],
+      [["to.street"], { to: ann() }, "Placed.to"],
+      [["lines.0.to"], { lines: [shared, shared] }, "Placed.lines.1"],
+      [[], { lines: [shared] }, "Placed"],
+    ];
+    for (const [index, [personal, data, place]] of cases.entries()) {
+      const db = connect({ codec: codecOf({ personal }), checks: false });
+      await rejects(db.append(placed(data)), (error) => isRefusal(error) && `${error}`.includes(`${place} has a P`));
+      await connect().append(placed(data, `unnamed-${index}`));
+      deepEqual((await first(db, `unnamed-${index}`)).data, data);
+    }
+  });
+
+  it("get one warning for each path that has never led to a field", async () => {
+    const { db, warnings } = listening({ codec: codecOf({ personal: ["adress", "note", "lines.*.to", "read"] }) });
+    await connect().append(placed({ read: ann() }, "unmatched"));
+    await first(db, "unmatched");
+    await db.append(placed({ address: "Elm Street", note: null, lines: [{}, { to: ann() }] }, "unmatched"));
+    await db.append(placed({}, "unmatched"));
+    equal(warnings.length, 1);
+    match(`${warnings}`, /^Placed.adress is declared personal, but no event/);
+  });
+
+  it("are refused if they couldn't be read after forget", async () => {
+    const data = [ann(), new Personal("bob", "Elm Street")];
+    const cases: [(all: Json[]) => unknown, RegExp][] = [
+      [(all) => all.map((one) => one.value.length && one), /couldn't be read after forget/],
+      [(all) => (all[1].isForgotten && all[0].value ? JSON.parse(all[0].value) : all), /after forget.*SyntaxError/],
+      [(all) => all.filter((one) => one.value), /would lose personal fields/],
+      [(all) => [...new Map(all.map((one) => [one.value, one])).values()], /would lose personal fields/],
+    ];
+    for (const [parse, wanted] of cases) {
+      const decode = ({ bytes }: Json) =>
+        parse(JSON.parse(`${bytes}`).map((form: Json) => new Personal(form.$personal, form.value)));
+      for (const codec of [codecOf({ parse }), { ...customCodec(dump), decode }]) {
+        await rejects(connect({ codec }).append(placed(data)), (error) => isRefusal(error) && wanted.test(`${error}`));
+        await connect({ codec, checks: false }).append(placed(data, "unchecked"));
+      }
+    }
+  });
+
+  it("cost the check at most five further decodings, and none without a value", async () => {
+    const seen: string[] = [];
+    const parse = (all: Personal[]) => seen.push(all.map(({ value }) => value ?? "-").join("")) && all;
+    const db = connect({ codec: codecOf({ parse }) });
+    for (const values of [[], [null], [1], [1, 2, 3, 4, 5]]) {
+      const data = values.map((value) => new Personal(`tried${value}`, value));
+      await db.append(placed(data, "tried"));
+    }
+    deepEqual(seen, ["", "-", "1", "-", "12345", "-----", "-2345", "1-345", "12-45", "123-5"]);
+  });
+
+  it("can't be wrapped twice by an upcaster or a codec", async () => {
+    await connect().append([placed(ann(), "twice"), placed(new Personal("ann", null), "twice-null")]);
+    const wrappers = [
+      (value: Json) => new Personal("ann", value),
+      (value: Json) => [{ $personal: "ann", value: { lines: [value] } }],
+      () => new Personal("ann", new Map([[1, openForm(ann())]])),
+    ];
+    for (const wrap of wrappers) {
+      const codec = { ...customCodec(dump), decode: () => wrap(ann()) };
+      const upcasters = { Placed: [wrap] };
+      for (const options of [{ upcasters }, { upcasters, secrets: [] }, { codec }]) {
+        for (const stream of ["twice", "twice-null"]) {
+          const event = await first(connect(options), stream);
+          throws(() => event.data, /DecodingError.*within another/);
+        }
+      }
+    }
+  });
+
+  it("need their upcasters in an array", () => {
+    for (const wrong of [ann, { 1: ann }] as Json[]) {
+      throws(() => codecOf({ upcasters: wrong, writes: { version: 2 } }), /upcasters of Placed must be an array/);
+      throws(() => connect({ upcasters: { Placed: wrong } }), /upcasters of Placed must be an array/);
     }
   });
 

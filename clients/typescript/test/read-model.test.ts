@@ -48,6 +48,31 @@ describe("a read model on SQLite", () => {
     deepEqual([glimpses, seen(sql).sort(), store.log], [[false, false], ["shared-1", "shared-2"], []]);
   });
 
+  it("refuses an instance that disagrees with setup about forget, until reset", async (test) => {
+    const db = new Client<Person>(store.url, { ...PATIENT, secrets: [], logger: { warn() {}, error() {} } });
+    test.after(() => db.shutdown({ timeoutMs: 0 }));
+    const sql = new Sqlite(":memory:");
+    const handlers = { match: ["agrees-*"], setup() {}, apply() {}, erase() {} };
+    const modelOf = (forgets: boolean) =>
+      db.readModel("agrees", () => sql, { ...handlers, ...(forgets && { forget() {} }) });
+    for (const forgets of [false, true, false]) {
+      const [model, stop] = [modelOf(forgets), new AbortController()];
+      const ended = model.start({ signal: stop.signal });
+      await model.waitFor(await store.add("agrees-1"), PATIENT);
+      await rejects(modelOf(!forgets).start(), forgets ? /built with a forget.*new name/ : /built without a forget/);
+      deepEqual(sql.prepare("SELECT forgets FROM sierradb_models").raw().all(), [[forgets ? 1 : null]]);
+      stop.abort();
+      await ended;
+      await model.reset();
+    }
+    // The update stands for another instance's reset and setup between two batches.
+    const refused = rejects(modelOf(true).start(), /built without a forget/);
+    await modelOf(true).waitFor(await store.add("agrees-2"), PATIENT);
+    sql.exec("UPDATE sierradb_models SET forgets = NULL");
+    await store.add("agrees-3");
+    await refused;
+  });
+
   it("neither joins nor ends the application's transaction on a shared handle", async () => {
     const sql = new Sqlite(":memory:");
     const model = define("busy", () => sql, { stallMs: 20 });
