@@ -2,7 +2,7 @@
 
 An event's metadata has its `schema_version`, which is 1 if absent. Decoding runs the upcasters, functions that each
 turn one version's JSON into the next, and then builds the class. Encoding decodes its own result, and refuses an event
-that would lose data. Snapshots, the cached states of folds, are never decoded as events.
+that would lose data, now or after `forget`. Snapshots, the cached states of folds, are never decoded as events.
 
 Personal fields stay opaque in the encoded event, and the client seals them. A `dump` may keep each Personal, or read it
 once for its open form. A downcast gets Personal objects, and may move or drop them. Upcasters get open forms, and
@@ -22,7 +22,7 @@ from .errors import DecodingError, MisuseError
 from .forms import MARK, OpenPayload, captured, check_count, forms_in, may_have_forms, parsed, to_bytes
 from .keys import has_snapshots
 from .losses import find_loss
-from .marks import check_all_marks, check_dumped, check_marks, check_no_forms, personal_fields
+from .marks import check_all_marks, check_dumped, check_marks, check_no_forms, count_personals, personal_fields
 from .model import Event, NewEvent, UnwrappedEvent
 from .opening import PLAIN_WARNING
 from .personal import Tally
@@ -36,6 +36,8 @@ Upcaster = Callable[[Any], Any]
 # The library itself appends events of these types. The server's own types begin with $.
 SYSTEM_TYPES = {"ScheduleCancelled", "CommandHandled"}
 WARNINGS_MAX = 1000
+# A new event is read back as if this many of its subjects were forgotten, each alone.
+LONE_SUBJECTS_MAX = 4
 DUMP_ADVICE = (
     "A dump must keep each Personal in its result, or write its open form. For pydantic, use `model_dump`. For "
     "msgspec, use `dump` and `load` of sierradb.msgspec."
@@ -277,6 +279,27 @@ class Codec(Generic[E]):
         if lost:
             advice = "check its downcast and upcasters" if schema.downcast else "check its annotation"
             raise TypeError(f"{lost} would come back from JSON as another value: {advice}, or pass reads_back=False")
+        if subjects := list({reading.subject: None for reading in tally.readings if not reading.is_null}):
+            self._read_back_forgotten(text, schema, version, subjects, count_personals(back))
+
+    def _read_back_forgotten(self, text: bytes, schema: Schema, version: int, subjects: list[str], count: int) -> None:
+        """Refuses an event that `forget` would make unreadable, or leave with fewer than `count` personal fields."""
+        name, alone = schema.kind.__name__, [{one} for one in subjects[:LONE_SUBJECTS_MAX] if len(subjects) > 1]
+        for forgotten in set(subjects), *alone:
+            try:
+                back, reason = self._upcast_and_load(schema, parsed(text, forgotten), version, None, True), None
+            except Exception as error:
+                reason = discreet(error)
+            if reason:
+                raise MisuseError(
+                    f"{name} couldn't be read after `forget`: {reason}. Let its validators, `__post_init__` and "
+                    "upcasters accept a Personal whose value is None"
+                )
+            if count_personals(back) < count:
+                raise MisuseError(
+                    f"{name} would lose personal fields after `forget`, which makes those of a subject equal: keep "
+                    "each one, in a list or a tuple instead of a set"
+                )
 
     def _with_version(self, metadata: dict[str, Any], name: str, version: int) -> dict[str, Any]:
         """Sets the metadata's `schema_version`.

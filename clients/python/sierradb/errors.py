@@ -87,7 +87,10 @@ class ForgottenError(Error):
         self.subject = subject
 
     def __str__(self) -> str:
-        return f"the subject {self.subject} is forgotten: store None as its value, or give the person a new subject"
+        return (
+            f"the subject {self.subject} is forgotten: leave the field out, store None as its value, which then reads "
+            "as forgotten, or give the person a new subject"
+        )
 
 
 class MisuseError(ValueError, TypeError):

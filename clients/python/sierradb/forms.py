@@ -7,7 +7,7 @@ import json
 import os
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Any, NamedTuple
 
 from .errors import MisuseError
@@ -147,9 +147,13 @@ def captured(dumped: object, tally: Tally) -> Any:
     return OpenPayload(text, tally.readings) if isinstance(dumped, bytes | str) else parsed(text)
 
 
-def parsed(text: bytes) -> Any:
-    """Parses JSON, with a Personal in the place of each open form."""
-    return json.loads(text, object_hook=lambda one: Personal(one[OPEN], one[VALUE]) if is_open_form(one) else one)
+def parsed(text: bytes, forgotten: Container[str] = ()) -> Any:
+    """Parses JSON, with a Personal in the place of each open form. Those of the `forgotten` subjects have no value."""
+
+    def field_of(one: dict[str, Any]) -> Any:
+        return Personal(one[OPEN], None if one[OPEN] in forgotten else one[VALUE]) if is_open_form(one) else one
+
+    return json.loads(text, object_hook=field_of)
 
 
 def draft_of(payload: object, metadata: object) -> Draft:

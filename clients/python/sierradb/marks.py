@@ -148,6 +148,11 @@ def parts_in(value: object) -> Iterator[object]:
             parts += (getattr(part, name, None) for name in hint_of_class(type(part)).fields)
 
 
+def count_personals(value: object) -> int:
+    """Returns the number of personal fields within the value."""
+    return sum(isinstance(part, Personal) for part in parts_in(value))
+
+
 def is_self_describing(value: object) -> bool:
     """Tells whether a value needs no annotation from outside: None, a Personal, or an instance of a record class."""
     marks = "__dataclass_fields__", "__struct_fields__", "__attrs_attrs__", "__pydantic_validator__"

@@ -6,12 +6,14 @@ from typing import Any
 import msgspec
 
 from .forms import withhold
+from .marks import check_all_marks
 from .personal import Personal, converted
 from .plain import personal_from
 
 
 def dump(value: Any) -> Any:
     """Returns a struct as JSON data. Its personal fields can be dumped only within `Codec.encode`."""
+    check_all_marks(value)
     return msgspec.to_builtins(value, str_keys=True, enc_hook=enc_hook)
 
 

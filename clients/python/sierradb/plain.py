@@ -14,7 +14,7 @@ from typing import Any
 from uuid import UUID
 
 from .errors import MisuseError
-from .marks import check_marks
+from .marks import check_marks, count_personals
 from .personal import OPEN, VALUE, Personal, converted, is_open_form
 
 SCALARS = frozenset({str, int, float, bool, type(None)})
@@ -41,12 +41,23 @@ def to_plain(value: Any) -> Any:
     if isinstance(value, Mapping):
         return {to_plain(key): to_plain(item) for key, item in value.items()}
     if isinstance(value, set | frozenset):
-        return sorted(map(to_plain, value))
+        return sorted_items(value)
     if not isinstance(value, list | tuple):
         return value
     if type(value) not in (list, tuple):
         check_marks(value)
     return list(map(to_plain, value))
+
+
+def sorted_items(items: set[Any] | frozenset[Any]) -> list[Any]:
+    """Returns a set's items in their plain forms. Personal fields have no order, so a set of them gets advice."""
+    plain = list(map(to_plain, items))
+    try:
+        return sorted(plain)
+    except TypeError:
+        if not count_personals(plain):
+            raise
+    raise MisuseError("a set would lose personal fields that `forget` makes equal: use a list or a tuple instead")
 
 
 def from_plain(kind: Any, plain: Any, renamings: list[str] | None = None) -> Any:

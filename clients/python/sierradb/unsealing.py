@@ -8,7 +8,8 @@ from collections.abc import Callable
 from typing import Any, NoReturn, TypeAlias
 
 from .errors import MisuseError
-from .personal import OPEN, SEALED, SUBJECT, VALUE, OpenForm, Personal, is_open_form, is_subject, peek
+from .marks import parts_in
+from .personal import OPEN, SEALED, SUBJECT, VALUE, OpenForm, Personal, converted, is_open_form, is_subject, peek
 
 BOXED = re.compile(f"({SUBJECT.pattern}):")
 # An opener gets a subject and a box, and returns the field, or raises UnreadableError.
@@ -74,10 +75,19 @@ def with_open_forms(data: Any) -> Any:
 
 def with_personals(data: Any) -> Any:
     """Reverses `with_open_forms`."""
+    if isinstance(data, Personal):
+        return converted(data, unnested)
     if type(data) in (dict, OpenForm):
         if OPEN in data and is_subject(data[OPEN]):
             if not is_open_form(data):
                 raise MisuseError(f"an upcaster has returned a malformed open form: give it just {OPEN} and {VALUE}")
-            return Personal(data[OPEN], data[VALUE])
+            return Personal(data[OPEN], unnested(data[VALUE]))
         return {name: with_personals(item) for name, item in data.items()}
     return type(data)(map(with_personals, data)) if type(data) in (list, tuple) else data
+
+
+def unnested(value: Any) -> Any:
+    """Returns the value of a field that an upcaster has returned, and refuses one with another field in it."""
+    if any(isinstance(part, Personal) or is_open_form(part) for part in parts_in(value)):
+        raise MisuseError("an upcaster has put a personal field within another one: wrap only a value that is plain")
+    return value

@@ -20,6 +20,7 @@ MISTAKES = {
                                       "without_reading_back"),
     "P2 a dump's data isn't judged": ("codec", "check_dumped(type(value), data_of(plain))", "pass", "judged_too"),
     "P2 a subclass isn't checked": ("codec", "else check_all_marks)", "else check_marks)", "each_personal_place"),
+    "P2 msgspec's dump takes a plain value": ("msgspec", "    check_all_marks(value)\n", "", "without_a_codec"),
     "P2 a serialiser's hook gets the value": ("forms", "VALUE: placeholder}", "VALUE: peek(personal)}", "no_hook"),
     "P2 a value is serialised anywhere": ("forms", "raise MisuseError(OUTSIDE)", "return Tally()", "nothing_else"),
     "P2 a value is printed": ("personal", 'else "hidden"', "else peek(self)", "each_kind_of_class"),
@@ -60,6 +61,9 @@ MISTAKES = {
     "P7 an error quotes a value": ("codec", "(error, is_discreet=True)", "(error, is_discreet=False)", "but_no_text"),
     "P7 another field takes a Personal": (
         "plain", "    if type(plain) is Personal:\n", "    if False:\n", "annotation_says"),
+    "P7 a field is wrapped twice": ("unsealing", "unnested(data[VALUE])", "data[VALUE]", "wraps_twice"),
+    "P8 no subject is forgotten alone": ("codec", "set(subjects), *alone:", "[set(subjects)]:", "rejects_a_forgotten"),
+    "P8 a set may collapse": ("codec", "count_personals(back) < count", "False", "would_collapse"),
     "P8 a key can be made after forget": (
         "erasing", "yield from subjects.create(session, {subject: subjects.NO_KEY}, None)", "pass", "its_first_event"),
     "P8 an erased version isn't forgotten": ("subjects", 'event_type == b"$erased" or ', "", "what_else_means"),

@@ -311,6 +311,11 @@ def test_so_is_one_in_a_struct_or_in_a_model_that_wasn_t_validated() -> None:
         assert "wrap it" in refusal_of(lambda: codec.encode("s", value))  # noqa: B023
 
 
+def test_msgspec_s_dump_refuses_a_plain_value_without_a_codec() -> None:
+    for value in Struct(VALUE), [Struct(Personal("c1", None), {"a": VALUE})]:
+        assert "wrap it" in refusal_of(functools.partial(sierradb.msgspec.dump, value))
+
+
 def test_annotations_that_aren_t_personal_are_no_obstacle() -> None:
     kinds = ["Unknown", "list[Made]", type, Callable[[int], int], "PersonalData", Change[str], list[Personal[str]]]
     made = dataclasses.make_dataclass("Made", [(f"f{number}", kind) for number, kind in enumerate(kinds)])
