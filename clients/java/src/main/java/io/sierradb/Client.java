@@ -24,8 +24,14 @@ public final class Client<E> implements AutoCloseable {
   private final Session session;
   private final Contention.Turns turns;
   private final Codec<E> codec;
+  private final boolean isFromWithCodec;
 
   Client(Session session, Contention.Turns turns, Codec<E> codec) {
+    this(session, turns, codec, false);
+  }
+
+  private Client(Session session, Contention.Turns turns, Codec<E> codec, boolean isFromWithCodec) {
+    this.isFromWithCodec = isFromWithCodec;
     this.session = session;
     this.turns = turns;
     this.codec = Objects.requireNonNull(codec, "codec");
@@ -39,9 +45,12 @@ public final class Client<E> implements AutoCloseable {
     return new ClientBuilder(urls);
   }
 
-  /** Returns this client for other events. Closing either closes both. */
+  /**
+   * Returns this client for other events. Closing either closes both, and stops the workers,
+   * projections and read models of both, so close only the original.
+   */
   public <T> Client<T> withCodec(Codec<T> other) {
-    return new Client<>(session, turns, other);
+    return new Client<>(session, turns, other, true);
   }
 
   /**
@@ -112,7 +121,7 @@ public final class Client<E> implements AutoCloseable {
    * newest event.
    */
   public Projection<E> project(String key, String checkpoint) {
-    return new Projection<>(session, codec, key, checkpoint);
+    return new Projection<>(session, new Loops(this), codec, key, checkpoint);
   }
 
   /**
@@ -120,14 +129,14 @@ public final class Client<E> implements AutoCloseable {
    * dataSource::getConnection}. Its name is its version: other filters need another name.
    */
   public ReadModel<E> readModel(String name, ReadModel.Connector connector) {
-    return new ReadModel<>(session, codec, name, connector);
+    return new ReadModel<>(session, new Loops(this), codec, name, connector);
   }
 
   /**
    * Once it is run, the worker calls the handler for the group's events, as {@code decide} does.
    */
   public Worker<E> worker(Group group, Handler<E> handler) {
-    return new Worker<>(session, codec, group, handler);
+    return new Worker<>(session, new Loops(this), codec, group, handler);
   }
 
   /** Cancels the stream's scheduled event. Returns false if there is none, as when it has fired. */
@@ -201,6 +210,7 @@ public final class Client<E> implements AutoCloseable {
    * finished.
    */
   public boolean shutdown(Duration timeout) {
+    warnOfOthersLoops();
     try {
       return session.loops.shutDown(timeout);
     } finally {
@@ -215,8 +225,19 @@ public final class Client<E> implements AutoCloseable {
    */
   @Override
   public void close() {
+    warnOfOthersLoops();
     session.loops.close();
     session.router.close();
+  }
+
+  private void warnOfOthersLoops() {
+    long others = isFromWithCodec ? session.loops.countOthers(this) : 0;
+    if (others > 0) {
+      Session.LOG.warn(
+          "closing a client from withCodec also closes the original, and stops {} workers,"
+              + " projections or read models of other clients: close only the original",
+          others);
+    }
   }
 
   private <X extends Exception> Outcome<E> submit(CommandId command, Decider<E, X> decider)

@@ -24,6 +24,13 @@ final class Loop {
   /** The threads that call the application, which therefore can't wait for the loop. */
   final Set<Thread> threads = ConcurrentHashMap.newKeySet();
 
+  /** Identifies the client that has started the loop, among those that share a session. */
+  final Object client;
+
+  Loop(Object client) {
+    this.client = client;
+  }
+
   static Thread daemon(String name, Runnable task) {
     var thread = new Thread(task, name);
     thread.setDaemon(true);

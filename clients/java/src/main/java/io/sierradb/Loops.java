@@ -22,8 +22,20 @@ final class Loops {
   /** A shutdown waits this much longer, while the events of unfinished handlers are given back. */
   static final long GIVE_BACK_MS = 2000;
 
+  /** Identifies the client that starts these loops. It is null for all loops of a session. */
+  final Object client;
+
   private final Set<Loop> running = ConcurrentHashMap.newKeySet();
   private volatile boolean isClosed;
+
+  Loops(Object client) {
+    this.client = client;
+  }
+
+  /** Counts the loops that still go on, and that this client hasn't started. */
+  long countOthers(Object starter) {
+    return running.stream().filter(loop -> loop.client != starter && !loop.isStopped()).count();
+  }
 
   boolean isClosed() {
     return isClosed;

@@ -13,7 +13,7 @@ import java.util.stream.Stream;
  * {@code setup} has run. Within a batch's transaction it is a mark, a random text that others see
  * only if a handler has committed, or has used its connection too late. {@code failure} and {@code
  * failedAt} may be null. {@code skipped} has positions, each after a space. {@code forgets} says
- * that an instance with the handler {@code forget} has started.
+ * that the instance that ran {@code setup} had the handler {@code forget}.
  */
 record ModelRow(
     String checkpoint,
@@ -53,8 +53,8 @@ record ModelRow(
     return new ModelRow(MARK + random, movedMs, failure, failedAt, skipped, forgets);
   }
 
-  ModelRow movedTo(String next) {
-    return new ModelRow(next, System.currentTimeMillis(), null, null, skipped, forgets);
+  ModelRow movedTo(String next, boolean hasForget) {
+    return new ModelRow(next, System.currentTimeMillis(), null, null, skipped, hasForget);
   }
 
   /** Records the class of the exception. Its message stays out, because it may quote an event. */

@@ -33,7 +33,11 @@ final class ModelRun<E> {
       ReadModel.Setup setup,
       ReadModel.ItemHandler<Event<E>> apply,
       ReadModel.ItemHandler<Batch.Erasure<E>> erase,
-      ReadModel.ItemHandler<String> forget) {}
+      ReadModel.ItemHandler<String> forget) {
+    boolean forgets() {
+      return forget != null;
+    }
+  }
 
   /** Carries whatever has made a transaction fail, and says where that was. */
   private static final class BatchFailure extends Exception {
@@ -80,9 +84,7 @@ final class ModelRun<E> {
     try {
       Optional<ModelRow> row = opened.read();
       opened.checkTransactions();
-      if (row.isPresent()) {
-        agreeOnForgets(model, opened, row.get());
-      }
+      row.ifPresent(found -> checkForgets(model, found));
       return opened;
     } catch (SQLException | RuntimeException | Error e) {
       opened.close();
@@ -91,29 +93,17 @@ final class ModelRun<E> {
   }
 
   /**
-   * Refuses an instance that would skip forgotten subjects, where another has cleared them. Returns
-   * false if the row has yet to say that this instance clears them, and tries to record that.
+   * Refuses an instance unless it has the handler {@code forget} exactly if the one that ran {@code
+   * setup} had it. Tables that were filled without it may have the values of forgotten subjects. A
+   * torn row may be that of a running {@code setup}, and admits no batch anyway.
    */
-  private static boolean agreeOnForgets(Settings<?> model, ModelTable table, ModelRow row)
-      throws SQLException {
-    if (row.forgets() == (model.forget != null)) {
-      return true;
-    }
-    if (row.forgets()) {
+  private static void checkForgets(Settings<?> model, ModelRow row) {
+    if (!row.isNew() && !row.isTorn() && row.forgets() != model.forgets()) {
       throw new ModelTable.Misuse(
-          model.address.name()
-              + " has run with the handler forget: give this instance that handler and secrets, or"
-              + " call reset");
+          ("%s was built %s the handler forget, unlike this instance: give the model a new name,"
+                  + " or stop the other instances and call reset")
+              .formatted(model.address.name(), row.forgets() ? "with" : "without"));
     }
-    try {
-      table.requireForgets();
-    } catch (SQLException e) {
-      if (!ModelTable.isContended(e)) {
-        throw e;
-      }
-      table.sql.rollback();
-    }
-    return false;
   }
 
   /**
@@ -197,9 +187,7 @@ final class ModelRun<E> {
       table.create();
       return;
     }
-    if (!agreeOnForgets(model, table, row)) {
-      return;
-    }
+    checkForgets(model, row);
     if (row.isTorn()) {
       throw new BatchFailure(
           "a handler has committed, or has used sql too late: call reset, unless another instance is"
@@ -270,7 +258,7 @@ final class ModelRun<E> {
         setInHandlers(false);
       }
       throwIfCutOff();
-      if (!table.replace(marked, row.movedTo(page.checkpoint()))) {
+      if (!table.replace(marked, row.movedTo(page.checkpoint(), model.forgets()))) {
         throw new IllegalStateException(HandlerConnection.MISUSE);
       }
       tears.throwIfDue();

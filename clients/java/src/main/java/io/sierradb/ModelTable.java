@@ -72,13 +72,11 @@ final class ModelTable implements AutoCloseable {
   private static final String UPDATE =
       """
       UPDATE sierradb_models
-      SET checkpoint = ?, moved_ms = ?, failure = ?, failed_at = ?, skipped = ? WHERE name = ?""";
+      SET checkpoint = ?, moved_ms = ?, failure = ?, failed_at = ?, skipped = ?, forgets = ?
+      WHERE name = ?""";
   // A rebuild passes the same checkpoints again, so the checkpoint alone doesn't identify a row.
   private static final String REPLACE =
       UPDATE + " AND checkpoint = ? AND moved_ms = ? AND skipped = ? AND COALESCE(forgets, 0) = ?";
-  private static final String FORGETS = "UPDATE sierradb_models SET forgets = 1 WHERE name = ?";
-  private static final String NO_FORGETS =
-      "UPDATE sierradb_models SET forgets = NULL WHERE name = ?";
   private static final String LOCK = "UPDATE sierradb_models SET skipped = skipped WHERE name = ?";
   private static final String TEAR =
       """
@@ -151,10 +149,10 @@ final class ModelTable implements AutoCloseable {
   boolean replace(ModelRow old, ModelRow next) throws SQLException {
     try (PreparedStatement update = sql.prepareStatement(qualified(REPLACE))) {
       bind(update, next);
-      update.setString(7, old.checkpoint());
-      update.setLong(8, old.movedMs());
-      update.setString(9, old.skipped());
-      update.setInt(10, old.forgets() ? 1 : 0);
+      update.setString(8, old.checkpoint());
+      update.setLong(9, old.movedMs());
+      update.setString(10, old.skipped());
+      update.setInt(11, old.forgets() ? 1 : 0);
       return update.executeUpdate() == 1;
     }
   }
@@ -165,18 +163,6 @@ final class ModelTable implements AutoCloseable {
       bind(update, next);
       return update.executeUpdate() == 1;
     }
-  }
-
-  /** Makes the row new, and admits instances without the handler {@code forget} again. */
-  boolean reset() throws SQLException {
-    boolean exists = overwrite(ModelRow.NEW);
-    execute(qualified(NO_FORGETS), name);
-    return exists;
-  }
-
-  /** Commits that only instances with the handler {@code forget} may go on. */
-  void requireForgets() throws SQLException {
-    commit(qualified(FORGETS), name);
   }
 
   /** Commits that the model is torn, unless a reset has been faster. */
@@ -384,7 +370,8 @@ final class ModelTable implements AutoCloseable {
     update.setString(3, row.failure());
     update.setObject(4, row.failedAt(), Types.BIGINT);
     update.setString(5, row.skipped());
-    update.setString(6, name);
+    update.setObject(6, row.forgets() ? 1 : null, Types.INTEGER);
+    update.setString(7, name);
   }
 
   private void execute(String text, String... values) throws SQLException {

@@ -5,6 +5,10 @@ import io.sierradb.internal.Forms;
 import io.sierradb.internal.Readings;
 import io.sierradb.internal.Refusal;
 import java.util.Objects;
+import java.util.Optional;
+import java.util.OptionalDouble;
+import java.util.OptionalInt;
+import java.util.OptionalLong;
 import java.util.function.Supplier;
 
 /**
@@ -40,9 +44,14 @@ public final class Personal<T> {
 
   /**
    * Marks a value, or with null a forgotten one. The subject stays visible, so use a random id. It
-   * has 1 to 128 letters, digits or characters of <code>_.-{}</code>.
+   * has 1 to 128 letters, digits or characters of <code>_.-{}</code>. An empty Optional is refused.
    */
   public static <T> Personal<T> of(String subject, T value) {
+    if (isEmptyOptional(value)) {
+      throw new Refusal(
+          "an empty Optional would be stored as null, which means forgotten: leave the field out,"
+              + " or declare it as Optional<Personal<T>>");
+    }
     return new Personal<>(checkSubject(subject), value, null);
   }
 
@@ -96,6 +105,13 @@ public final class Personal<T> {
     String text = Forms.printed($personal);
     Readings.notePrinted(text);
     return text;
+  }
+
+  private static boolean isEmptyOptional(Object value) {
+    return Optional.empty().equals(value)
+        || OptionalInt.empty().equals(value)
+        || OptionalLong.empty().equals(value)
+        || OptionalDouble.empty().equals(value);
   }
 
   private T content() {

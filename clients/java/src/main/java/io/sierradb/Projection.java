@@ -42,16 +42,17 @@ public final class Projection<E> implements Iterable<Batch<E>>, AutoCloseable {
   private boolean hasErasures = true;
   private boolean isWhole;
   private String name;
-  private final Loops runs = new Loops();
+  private final Loops runs;
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
 
-  Projection(Session session, Codec<E> codec, String key, String checkpoint) {
+  Projection(Session session, Loops runs, Codec<E> codec, String key, String checkpoint) {
     Source.checkOrdered("a projection", key);
     if (checkpoint == null || !checkpoint.matches("now|\\d+(@.+)?")) {
       throw new IllegalArgumentException(
           "expected a batch's checkpoint, \"0\" for the start, or \"now\", not " + checkpoint);
     }
     this.session = session;
+    this.runs = runs;
     this.codec = codec;
     this.key = key;
     start = checkpoint;

@@ -62,15 +62,16 @@ public final class ReadModel<E> implements AutoCloseable {
   private ItemHandler<Event<E>> apply;
   private ItemHandler<Batch.Erasure<E>> erase;
   private ItemHandler<String> forget;
-  private final Loops runs = new Loops();
+  private final Loops runs;
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
 
-  ReadModel(Session session, Codec<E> codec, String name, Connector connector) {
+  ReadModel(Session session, Loops runs, Codec<E> codec, String name, Connector connector) {
     if (!Objects.requireNonNull(name, "name").matches("[\\w.@-]{1,64}")) {
       throw new IllegalArgumentException(
           "a read model's name has 1 to 64 letters, digits or characters of _.@-, unlike " + name);
     }
     this.session = session;
+    this.runs = runs;
     this.codec = codec;
     this.name = name;
     this.connector = Objects.requireNonNull(connector, "connector");
@@ -130,8 +131,8 @@ public final class ReadModel<E> implements AutoCloseable {
 
   /**
    * The handler clears a forgotten subject's {@link Personal} values, after the batch's items and
-   * whatever the filters. It may find no rows. A client with a secret requires it. Once it has
-   * started, instances without it are refused until {@link #reset}.
+   * whatever the filters. It may find no rows. A client with a secret requires it. To add it to a
+   * model, or to remove it, give the model a new name or call {@link #reset}.
    */
   public ReadModel<E> forget(ItemHandler<String> handler) {
     forget = Objects.requireNonNull(handler, "forget");
@@ -140,7 +141,8 @@ public final class ReadModel<E> implements AutoCloseable {
 
   /**
    * Runs the model in the background, which keeps the JVM alive. Throws if it can't use the SQL
-   * database now, or if a model of this name was built with another key or filter.
+   * database now, or if a model of this name was built with another key or filter, or differs in
+   * having {@link #forget}.
    */
   public ReadModel<E> start() throws SQLException {
     if (setup == null || apply == null || erase == null) {
@@ -241,7 +243,7 @@ public final class ReadModel<E> implements AutoCloseable {
 
   /** Rebuilds the tables in place: the instances run {@code setup}, and begin at the start. */
   public void reset() throws SQLException {
-    change((table, row) -> table.reset());
+    change((table, row) -> table.overwrite(ModelRow.NEW));
   }
 
   /** Returns a future that completes when a started model has ended, and has its exception. */

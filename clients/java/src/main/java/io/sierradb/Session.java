@@ -28,7 +28,7 @@ final class Session {
   final Router router;
   final Hooks hooks;
   final long timeoutMs;
-  final Loops loops = new Loops();
+  final Loops loops = new Loops(null);
 
   /** It is null unless the application has set it, if only to an empty list. */
   final transient List<byte[]> secrets;
@@ -97,7 +97,7 @@ final class Session {
   /** Returns a loop that both the client and its owner can stop. */
   Loop beginLoop(Loops owner, boolean follows) {
     BooleanSupplier isClientClosed = beginIteration(follows);
-    var loop = new Loop();
+    var loop = new Loop(owner.client);
     loops.add(loop);
     owner.add(loop);
     if (owner.isClosed() || isClientClosed.getAsBoolean()) {

@@ -33,11 +33,12 @@ public final class Worker<E> implements Runnable, AutoCloseable {
   private int batch = 20;
   private long handlerTimeoutMs = Time.NEVER;
   private boolean correlates;
-  private final Loops runs = new Loops();
+  private final Loops runs;
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
 
-  Worker(Session session, Codec<E> codec, Group group, Handler<E> handler) {
+  Worker(Session session, Loops runs, Codec<E> codec, Group group, Handler<E> handler) {
     Objects.requireNonNull(handler, "handler");
+    this.runs = runs;
     settings =
         () ->
             new Settings<>(

@@ -118,6 +118,11 @@ public final class Readings {
     }
   }
 
+  /** Returns how many open forms the library's own serialiser has written. */
+  public int forms() {
+    return forForms;
+  }
+
   public boolean isEmpty() {
     return noted.isEmpty();
   }

@@ -24,10 +24,10 @@ import org.slf4j.LoggerFactory;
  * Stores the records of a sealed interface as JSON, by Jackson 3 if the application has it, and
  * otherwise by Jackson 2. An event's type is its record's simple name, or its {@link JsonTypeName}.
  *
- * <p>It refuses an event that wouldn't be read back without loss, with an IllegalArgumentException.
- * It fails on a field that looks renamed: the stored JSON has an unknown name, and lacks a field
- * that then gets Java's default. It also fails on an unknown type in a fold, which computes a state
- * from events. A codec is immutable.
+ * <p>It refuses an event that wouldn't be read back without loss, now or after {@code forget}, with
+ * an IllegalArgumentException. It fails on a field that looks renamed: the stored JSON has an
+ * unknown name, and lacks a field that then gets Java's default. It also fails on an unknown type
+ * in a fold, which computes a state from events. A codec is immutable.
  *
  * <p>A stored event has a schema version, from 1. Decoding runs the upcasters, functions that each
  * turn one version's JSON into the next. Encoding writes the version that {@link #writing} has
@@ -172,6 +172,9 @@ public final class JsonCodec<E> implements Codec<E> {
       }
       throw loss;
     }
+    if (readsBack && (!trip.readings.isEmpty() || schema.downcaster() != null)) {
+      Readings.uncounted(() -> new AfterForget(json, schema, version).check(bytes));
+    }
     return new Payload(type, version, bytes);
   }
 
@@ -192,6 +195,11 @@ public final class JsonCodec<E> implements Codec<E> {
     boolean hasForms =
         Forms.OF_SEALED_EVENT.get() != null || payload.schemaVersion() < schema.newest();
     int forms = hasForms ? Forms.countIn(bytes) : 0;
+    if (forms > 1 && payload.schemaVersion() < schema.newest() && Forms.in(bytes).hasNested()) {
+      throw new Refusal(
+          payload.type()
+              + " has a personal field within another: an upcaster must wrap only plain values");
+    }
     try {
       return Optional.of(read(payload.type(), schema.kind(), bytes, forms));
     } catch (RuntimeException e) {

@@ -7,8 +7,10 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.fasterxml.jackson.annotation.JsonIdentityInfo;
 import com.fasterxml.jackson.annotation.JsonTypeName;
 import com.fasterxml.jackson.annotation.JsonUnwrapped;
+import com.fasterxml.jackson.annotation.ObjectIdGenerators;
 import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.PropertyNamingStrategies;
@@ -26,17 +28,23 @@ import io.sierradb.Metadata;
 import io.sierradb.NewEvent;
 import io.sierradb.Payload;
 import io.sierradb.Personal;
+import io.sierradb.ReadModel;
 import io.sierradb.jackson.JacksonCodec;
 import io.sierradb.jackson.JsonCodec;
 import io.sierradb.testing.SierraExtension;
 import java.io.ByteArrayOutputStream;
 import java.io.PrintStream;
+import java.sql.DriverManager;
+import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
+import java.util.OptionalInt;
+import java.util.Set;
 import java.util.UUID;
 import java.util.function.UnaryOperator;
 import org.junit.jupiter.api.AfterEach;
@@ -79,6 +87,9 @@ final class PersonalTest {
   @JsonTypeName("Placed")
   record AsTexts(int cents, Personal<Map<String, String>> to) {}
 
+  @JsonTypeName("Placed")
+  record AsAnything(int cents, Personal<Object> to) {}
+
   record Road(String road) {}
 
   @JsonTypeName("Placed")
@@ -90,6 +101,25 @@ final class PersonalTest {
   record Flattened(@JsonUnwrapped Personal<Address> to) {}
 
   record Priced(Personal<Address> to) {}
+
+  record Line(Personal<String> guest, int cents) {}
+
+  record Booked(Set<Line> lines) {}
+
+  record Validated(Personal<String> name) {
+    Validated {
+      if (name.isForgotten()) {
+        throw new IllegalArgumentException("expected a name like " + VALUE);
+      }
+    }
+  }
+
+  @JsonIdentityInfo(generator = ObjectIdGenerators.IntSequenceGenerator.class)
+  static final class Home {
+    public String street = VALUE;
+  }
+
+  record Couple(Personal<Home> one, Personal<Home> other) {}
 
   @RegisterExtension
   static final SierraExtension NODE = new SierraExtension(Map.of("deletion.streams", "sealkey-*"));
@@ -465,6 +495,103 @@ final class PersonalTest {
       assertThrows(
           IllegalArgumentException.class,
           () -> untyped.encode(new AsObject(1, Map.of("k", new Object()))));
+    }
+  }
+
+  @Test
+  void anEventThatForgetWouldBreakIsRefused() {
+    var ann = new Line(Personal.of(subject, VALUE), 500);
+    var home = new Home();
+    var first = Personal.of(subject, home);
+    assertRefused(
+        new Booked(Set.of(ann, new Line(Personal.of(subject, "Bob"), 500))), "use a List");
+    assertRefused(new Validated(ann.guest), "accept a null");
+    assertRefused(new Couple(first, Personal.of(subject + "b", home)), "object id");
+    assertEquals(List.of(), db.read(stream).toList());
+
+    db.withCodec(JsonCodec.of(Couple.class)).append(NewEvent.of(stream, new Couple(first, first)));
+    assertEquals(VALUE, last(JsonCodec.of(Couple.class)).other.value().street);
+    db.withCodec(JsonCodec.of(Validated.class).unchecked())
+        .append(NewEvent.of(stream, new Validated(ann.guest)));
+    var apart = new Booked(Set.of(ann, new Line(Personal.of(subject + "b", VALUE), 500)));
+    db.withCodec(JsonCodec.of(Booked.class)).append(NewEvent.of(stream, apart));
+    db.forget(subject);
+    db.forget(subject + "b");
+    assertEquals(2, last(JsonCodec.of(Booked.class)).lines.size());
+  }
+
+  @Test
+  void anUpcasterMayNotWrapAPersonalAgain() {
+    db.append(NewEvent.of(stream, placed));
+    UnaryOperator<Map<String, Object>> wrap =
+        old -> with(old, "to", Personal.of(subject, old.get("to")));
+    for (Object mapper : MAPPERS) {
+      var codec = JsonCodec.of(AsAnything.class, mapper).withUpcaster(AsAnything.class, 1, wrap);
+      String text = assertQuiet(DecodingException.class, () -> last(codec));
+      assertTrue(text.contains("within another"), text);
+    }
+  }
+
+  @Test
+  void anEmptyOptionalIsNoValue() {
+    for (Object empty : List.of(Optional.empty(), OptionalInt.empty())) {
+      String text = assertQuiet(IllegalArgumentException.class, () -> Personal.of(subject, empty));
+      assertTrue(text.contains("empty Optional"), text);
+    }
+    assertEquals(Optional.of(VALUE), Personal.of(subject, Optional.of(VALUE)).value());
+  }
+
+  @Test
+  void aModelGainsOrLosesForgetOnlyByAReset() throws SQLException {
+    db.append(NewEvent.of(stream, placed));
+    try (var blind = connect()) {
+      for (boolean forgets : List.of(false, true, false)) {
+        try (var built = modelOf(blind, forgets).start()) {
+          built.waitFor(LONG);
+        }
+        modelOf(blind, forgets).start().close();
+        var other = modelOf(blind, !forgets);
+        String text = assertThrows(IllegalStateException.class, other::start).getMessage();
+        assertTrue(text.contains(forgets ? "built with the" : "built without the"), text);
+        other.reset();
+      }
+    }
+  }
+
+  @Test
+  void closingAClientFromWithCodecWarnsOfTheOthersLoops() {
+    assertEquals(1, warningsOfClosing(false, true));
+    assertEquals(0, warningsOfClosing(true, true));
+    assertEquals(0, warningsOfClosing(true, false));
+  }
+
+  private static long warningsOfClosing(boolean derivedStarts, boolean derivedCloses) {
+    try (var original = connect(SECRET)) {
+      var derived = original.withCodec(Codec.RAW);
+      var running = (derivedStarts ? derived : original).project("$all", "now").start(batch -> {});
+      String log = logOf((derivedCloses ? derived : original)::close);
+      running.ended().join();
+      return count(log, "from withCodec");
+    }
+  }
+
+  private ReadModel<Placed> modelOf(Client<Placed> client, boolean forgets) {
+    String url = "jdbc:h2:mem:" + stream + ";DB_CLOSE_DELAY=-1";
+    var model = client.readModel("orders", () -> DriverManager.getConnection(url)).match(stream);
+    model.setup(sql -> {}).apply((sql, event) -> {}).erase((sql, erasure) -> {});
+    return forgets ? model.forget((sql, forgotten) -> {}) : model;
+  }
+
+  /** Expects each codec to refuse the event with this advice. */
+  @SuppressWarnings("unchecked")
+  private <E> void assertRefused(E event, String advice) {
+    var kind = (Class<E>) event.getClass();
+    var codecs = new ArrayList<Codec<E>>(List.of(JacksonCodec.of(kind)));
+    MAPPERS.forEach(mapper -> codecs.add(JsonCodec.of(kind, mapper)));
+    for (Codec<E> codec : codecs) {
+      Executable append = () -> db.withCodec(codec).append(NewEvent.of(stream, event));
+      String text = assertQuiet(IllegalArgumentException.class, append);
+      assertTrue(text.contains("after forget") && text.contains(advice), text);
     }
   }
 
