@@ -6,7 +6,7 @@
 
 import { known } from "./checks.js";
 import type { EventType, Json } from "./events.js";
-import { marked, markOf, refuseNested, revive, stringify } from "./forms.js";
+import { keepSubjects, marked, markOf, personalsIn, refuseNested, revive, stringify } from "./forms.js";
 import { findPlain, findUnnamed, hasField, isPath } from "./paths.js";
 import { unwrapping } from "./personal.js";
 import { own, refusal } from "./redacting.js";
@@ -39,7 +39,8 @@ export interface Codec<E extends EventType = EventType> {
 export interface Schema<D = unknown> {
   /**
    * The functions that turn the JSON of schema version 1 into that of 2, of 2 into 3, and so on. They get stored
-   * personal fields as Personal objects, and may return those or open forms.
+   * personal fields as Personal objects, and may return those or open forms. They can't move a value to another
+   * subject, or change whether a subject is forgotten.
    */
   upcasters?: readonly ((json: Json) => unknown)[];
   /** Other stored types that are read as this one. */
@@ -152,8 +153,10 @@ export function upcast(
   const mark = markOf(bytes);
   const stored = mark ? revive(json, mark) : json;
   if (isNewest) return stored;
+  // An upcaster may change its argument, so the stored fields are collected first.
+  const fields = mark ? personalsIn(stored) : [];
   const newest = upcasters.slice(version - 1).reduce((older, step) => step(older), stored);
-  return refuseNested(revive(newest, mark));
+  return keepSubjects(fields, refuseNested(revive(newest, mark)));
 }
 
 export function checkUpcasters(name: string, upcasters: unknown): void {

@@ -115,7 +115,7 @@ function wordsOf(session: Session, request: Commit, key: string, unwrapped: stri
   if (request.isCallersKey) words.push("COMPAT");
   if (command) words.push("COMMAND", command.scope, command.id);
   for (const guard of guards) words.push(...guard.clause);
-  for (const event of events) words.push(...session.codec.encode(event, request.metadata, unwrapped));
+  for (const clause of session.codec.encodeAll(events, request.metadata, unwrapped)) words.push(...clause);
   if (words.length > WORDS_MAX) throw new RangeError(`${events.length} events are too many for one transaction`);
   return words;
 }

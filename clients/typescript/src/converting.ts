@@ -18,11 +18,11 @@ import { eventOf, type Metadata, type NewEvent, parse, type RecordedEvent, type 
 import { formsIn, marked, markOf, personalsIn, refuseNested, revive, stringify } from "./forms.js";
 import type { KeyedRow } from "./keyring.js";
 import { bareName, KEY_TYPE, keyStreamOf } from "./keys.js";
-import { checkLeaks } from "./leaks.js";
+import { checkLeaks, type Parts } from "./leaks.js";
 import { findLoss, refuseLosses } from "./losses.js";
 import { openedPayload } from "./opening.js";
 import type { ClientOptions } from "./options.js";
-import { type Count, counting } from "./personal.js";
+import { type Count, counting, refuseMissingIds } from "./personal.js";
 import { joinTags } from "./query.js";
 import { classOf, framesOf, isOwn, refusal } from "./redacting.js";
 import type { Word } from "./resp.js";
@@ -70,17 +70,25 @@ export class Converter {
     this.#secretCount = secrets?.length;
   }
 
-  /** Returns the event's clause of ECOMMIT, and adds the subjects whose values it stores plain to `unwrapped`. */
-  encode(event: NewEvent, added?: Metadata, unwrapped?: string[]): (Word | Scan)[] {
-    const { stream, tags, due } = event;
+  /** Returns the clauses of one ECOMMIT's events, and adds the subjects whose values they store plain to `unwrapped`. */
+  encodeAll(events: readonly NewEvent[], added?: Metadata, unwrapped?: string[]): (Word | Scan)[][] {
+    const parts: Parts[] | undefined = this.#secretCount ? [] : undefined;
+    const clauses = events.map((event) => this.#clauseOf(event, added, unwrapped, parts));
+    if (parts) for (const warning of checkLeaks(parts)) this.warnOnce(warning);
+    return clauses;
+  }
+
+  encode(event: NewEvent, added?: Metadata): (Word | Scan)[] {
+    return this.encodeAll([event], added).flat();
+  }
+
+  #clauseOf(event: NewEvent, added?: Metadata, unwrapped?: string[], parts?: Parts[]): (Word | Scan)[] {
+    const { stream, type, tags, due } = event;
     const content = this.contentOf(event);
     const words: (Word | Scan)[] = ["EVENT", stream, content.type, content.forms ?? content.bytes];
     const metadata = this.metadataOf(event, content, added);
     if (content.unwrapped) for (const subject of content.unwrapped) unwrapped?.push(subject);
-    if (this.#secretCount) {
-      const parts = { payload: content.bytes, forms: content.forms, metadata, names: [stream, ...(tags ?? [])] };
-      for (const warning of checkLeaks(event.type, parts)) this.warnOnce(warning);
-    }
+    parts?.push({ type, payload: content.bytes, forms: content.forms, metadata, names: [stream, ...(tags ?? [])] });
     if (metadata.length) words.push("METADATA", metadata);
     if (tags?.length) words.push("TAGS", joinTags(tags));
     if (due === undefined) return words;
@@ -95,6 +103,7 @@ export class Converter {
     const count: Count = { readings: [] };
     const content = this.#counted(event, count, () => (codec ? encodeBy(codec, event) : this.#encodeWithout(event)));
     content.forms = formsIn(content.bytes, count);
+    refuseMissingIds(count);
     if (codec && this.#checks) this.#checkReadBack(codec, event, content, count);
     content.unwrapped = count.unwrapped;
     if (count.unwrapped) this.warnOnce(`the downcast of ${event.type} stores personal values plain, as it declares`);

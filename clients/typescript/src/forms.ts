@@ -75,6 +75,7 @@ export function formsIn(bytes: string | Buffer, { readings }: Count): Scan | und
  */
 export function revive(json: unknown, mark?: Mark): unknown {
   return replaceAll(json, (object) => {
+    if (object instanceof Personal) return undefined;
     if (mark?.errorOf && typeof object.$sealed === "string") {
       return new Personal(object.$sealed.replace(/:.*/s, ""), new Sealed(mark.errorOf));
     }
@@ -97,6 +98,35 @@ export function refuseNested<T>(data: T): T {
   const values = personalsIn(data).flatMap((one) => (one.isSealed ? [] : [peek(one)]));
   if (!values.length || !findAll(values, (object) => isSubject(Reflect.get(object, "$personal"))).length) return data;
   throw refusal("an upcaster or codec has put a personal field within another: wrap only values that are still plain");
+}
+
+/** Returns what upcasters have made of an event with these stored fields. They can neither undo `forget` nor fake it. */
+export function keepSubjects(stored: readonly Personal[], data: unknown): unknown {
+  if (!stored.length) return data;
+  const isNull = (one: Personal) => !one.isSealed && one.isForgotten;
+  const subjectsOf = (some: readonly Personal[]) => new Set(some.map(({ subject }) => subject));
+  const made = personalsIn(data);
+  const [before, after] = [subjectsOf(stored), subjectsOf(made)];
+  if (stored.some(({ subject }) => !after.has(subject)) && made.some(({ subject }) => !before.has(subject))) {
+    throw refusal(
+      "an upcaster has replaced a stored subject by another subject, whose forget wouldn't erase the value: keep " +
+        "the subject of the stored field",
+    );
+  }
+  const [withNull, withValue] = [subjectsOf(stored.filter(isNull)), subjectsOf(stored.filter((one) => !isNull(one)))];
+  if (made.some((one) => isNull(one) && withValue.has(one.subject) && !withNull.has(one.subject))) {
+    throw refusal(
+      "an upcaster has returned a null value for a subject that isn't forgotten: give it a value, or leave the " +
+        "whole field out",
+    );
+  }
+  const isRevived = (one: Personal) => withNull.has(one.subject) && !withValue.has(one.subject) && !isNull(one);
+  if (!made.some(isRevived)) return data;
+  const cleared = replaceAll(data, (one) =>
+    one instanceof Personal && isRevived(one) ? new Personal(one.subject, null) : undefined,
+  );
+  if (!personalsIn(cleared).some(isRevived)) return cleared;
+  throw refusal("an upcaster has put a value into a Map or Set for a subject that is forgotten: keep its value null");
 }
 
 /** Returns the Personal objects in the data, each once for every member or element that it is. */
@@ -126,11 +156,10 @@ function replaceAll(json: unknown, replace: (object: Record<string, unknown>) =>
   for (const container of containers as Set<Record<string, unknown>>) {
     for (const name of Object.keys(container)) {
       const value = container[name];
-      if (typeof value !== "object" || value instanceof Personal) continue;
-      const isObject = isRecord(value);
-      const personal = isObject && replace(value);
+      if (typeof value !== "object") continue;
+      const personal = isRecord(value) && replace(value);
       if (personal) container[name] = personal;
-      else if (isObject || Array.isArray(value)) containers.add(value);
+      else if (isRecord(value) ? !(value instanceof Personal) : Array.isArray(value)) containers.add(value as object);
     }
   }
   return root.json;

@@ -12,6 +12,7 @@ import { inspect } from "node:util";
 import { refusal } from "./redacting.js";
 
 const SUBJECT = /^[\w.{}-]{1,128}$/;
+const MISSING_ID = /(?:^|[-_.])(undefined|null|None)$/;
 const BRAND = Symbol.for("sierradb.Personal");
 const FINGERPRINT = Symbol.for("sierradb.fingerprint");
 const SHARED = Symbol.for("sierradb.readings");
@@ -125,6 +126,18 @@ export function isSubject(text: unknown): text is string {
 export function checkSubject(text: string): string {
   if (isSubject(text)) return text;
   throw refusal("a subject must be a string of 1 to 128 letters, digits or characters of _.-{}, such as an id");
+}
+
+/** Throws if a value that was read for a new event has a subject that many people would share. */
+export function refuseMissingIds({ readings, unwrapped = [] }: Count): void {
+  for (const subject of readings.filter(isSubject).concat(unwrapped)) {
+    const word = MISSING_ID.exec(subject.replace(/\{[^}]*\}/, ""))?.[1];
+    if (!word) continue;
+    throw refusal(
+      `a subject ends in "${word}", so its id is missing, and one forget would erase many people's values: pass ` +
+        "the person's id",
+    );
+  }
 }
 
 /** Names a reading, or the open form that it must yield. A value that is serialised as null thus fits no reading. */

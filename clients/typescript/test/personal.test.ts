@@ -480,6 +480,67 @@ describe("personal fields", () => {
     }
   });
 
+  it("keep their subjects and their state through upcasters", async () => {
+    const db = connect();
+    await db.append(placed({ to: new Personal("kept", VALUE), by: new Personal("gone", VALUE) }, "upcast"));
+    await db.forget("gone");
+    const [kept, gone, other] = [new Personal("kept", VALUE), new Personal("gone", null), new Personal("other", 1)];
+    const cases: [(json: Json) => unknown, unknown][] = [
+      [({ to, by }) => [new Personal("other", to.value), by], /another subject/],
+      [(json) => Object.assign(json, { by: other }), /another subject/],
+      [({ to }) => new Personal("kept", to.value.street ?? null), /isn't forgotten/],
+      [({ by }) => new Map([[1, new Personal("gone", { street: by.value })]]), /is forgotten/],
+      [({ by }) => new Personal("gone", { street: by.value }), gone],
+      [({ to }) => [to, { by: { $personal: "gone", value: "unknown" } }], [kept, { by: gone }]],
+      [({ to, by }) => [to, by, other], [kept, gone, other]],
+      [({ to }) => to, kept],
+    ];
+    for (const [upcaster, wanted] of cases) {
+      const codec = codecOf({ upcasters: [upcaster], writes: { version: 2 } });
+      for (const options of [{ codec }, { upcasters: { Placed: [upcaster] } }]) {
+        const event = await first(connect(options), "upcast");
+        const isWanted = (error: unknown) => error instanceof DecodingError && (wanted as RegExp).test(error.message);
+        if (wanted instanceof RegExp) throws(() => event.data, isWanted);
+        else deepEqual(event.data, wanted);
+      }
+    }
+  });
+
+  it("are refused if the subject comes from a missing id", async () => {
+    const db = connect();
+    const plain = connect({ codec: downcasting((to) => to.value, true), checks: false });
+    for (const subject of ["undefined", "user-null", "user_None", "a.undefined{acme}", "{acme}null"]) {
+      for (const client of [db, plain]) {
+        await rejects(client.append(placed(new Personal(subject, VALUE))), /TypeError.*id is missing/);
+      }
+      await db.append(placed(new Personal(subject, null), "missing-id"));
+      await db.forget(subject);
+    }
+    deepEqual((await first(db, "missing-id")).data, new Personal("undefined", null));
+    for (const subject of ["annull", "null-7", "c7{null}"]) await db.append(placed(new Personal(subject, 1), "ids"));
+  });
+
+  it("get a warning for a copy in another event of the commit", async () => {
+    const { db, warnings } = listening();
+    const noted = { stream: "copies", type: "Noted", data: { to: VALUE } };
+    await db.append(placed(ann(), "copies"));
+    await db.append(noted);
+    equal(warnings.length, 0);
+    await db.append([noted, placed(ann(), "copies")]);
+    const many = Array.from({ length: 100 }, (_, index) => placed(new Personal("ann", `Street ${index}.`), "copies"));
+    await db.append([...many, placed([ann(), VALUE], "copies")]);
+    equal(warnings.length, 2);
+    match(`${warnings}`, /type Noted has a text from a personal value.*type Placed has a text/);
+  });
+
+  it("get a warning for a printed Personal within a value", async () => {
+    for (const text of [`Dear ${ann()}`, JSON.stringify(ann())]) {
+      const { db, warnings } = listening();
+      await db.append(placed(new Personal("ann", { text }), "printed-within"));
+      match(`${warnings}`, /serialised into a string/);
+    }
+  });
+
   it("need their upcasters in an array", () => {
     for (const wrong of [ann, { 1: ann }] as Json[]) {
       throws(() => codecOf({ upcasters: wrong, writes: { version: 2 } }), /upcasters of Placed must be an array/);

@@ -87,6 +87,6 @@ MISTAKES = {
     "P18 a projection always reads keys": ("projecting", "session.keyring.isConfigured", "true", "always_has"),
     "P20 a plain downcast ignores forget": ("committing", "unwrapped.length || ", "", "honours_forget"),
     "P21 a mapper's object passes": ("leaks", "hasLookalike(outside) || ", "", "a_mapper_makes"),
-    "P22 a copy is silent": ("leaks", "forms && hasCopy(plain, forms)", "false", "one_warning_each"),
+    "P22 a copy is silent": ("leaks", "text.includes(spelling)", "false", "one_warning_each"),
     "P22 a serialised Personal is silent": ("leaks", r"/\$personal/i.test(plain)", "false", "one_warning_each"),
 }
