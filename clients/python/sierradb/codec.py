@@ -25,10 +25,10 @@ from .losses import find_loss
 from .marks import check_all_marks, check_dumped, check_marks, check_no_forms, count_personals, personal_fields
 from .model import Event, NewEvent, UnwrappedEvent
 from .opening import PLAIN_WARNING
-from .personal import Tally
+from .personal import Tally, check_ids
 from .plain import from_plain, to_plain
 from .reading import logger
-from .unsealing import UnreadableError, Unsealer, refuse_box, with_open_forms, with_personals
+from .unsealing import UnreadableError, Unsealer, reconciled, refuse_box, with_open_forms, with_personals
 
 E = TypeVar("E")
 S = TypeVar("S")
@@ -147,6 +147,7 @@ class Codec(Generic[E]):
                 "can't read: choose the version with Codec.writes"
             )
         plain, subjects = self._downcast(schema, schema.downcast, plain) if schema.downcast else (plain, ())
+        check_ids(subjects)
         if self._reads_back:
             self._read_back(value, plain, schema, version)
         metadata = self._with_version(dict(metadata or {}), schema.written_name, version)
@@ -247,10 +248,10 @@ class Codec(Generic[E]):
         self, schema: Schema, plain: Any, version: int, renamings: list[str] | None = None, is_personal: bool = False
     ) -> E:
         if upcasters := schema.upcasters[int(version) - 1 :]:
-            plain = with_open_forms(plain) if is_personal else plain
+            stored, plain = plain, with_open_forms(plain) if is_personal else plain
             for upcast in upcasters:
                 plain = upcast(plain)
-            plain = with_personals(plain)
+            plain = reconciled(with_personals(plain), stored) if is_personal else with_personals(plain)
         load = functools.partial(from_plain, renamings=renamings) if self._load is from_plain else self._load
         return load(schema.kind, {} if plain is None else plain)
 

@@ -12,7 +12,19 @@ from typing import Any, NamedTuple
 
 from .errors import MisuseError
 from .keys import encode
-from .personal import OPEN, SEALED, VALUE, Personal, Reading, Tally, current_tally, is_open_form, is_subject, peek
+from .personal import (
+    OPEN,
+    SEALED,
+    VALUE,
+    Personal,
+    Reading,
+    Tally,
+    check_ids,
+    current_tally,
+    is_open_form,
+    is_subject,
+    peek,
+)
 from .plain import to_plain
 from .scanning import Object, objects_in, spliced, string_of
 
@@ -167,6 +179,7 @@ def draft_of(payload: object, metadata: object) -> Draft:
         return Draft(text, meta and unmarked(meta), [])
     forms = forms_in(text)
     check_count(forms, tally.readings)
+    check_ids(reading.subject for reading in tally.readings if not reading.is_null)
     meta = marked(meta or b"{}") if forms else meta and unmarked(meta)
     return Draft(text, meta, [form for form in forms if not form.reading.is_null])
 

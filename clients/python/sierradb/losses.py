@@ -9,7 +9,7 @@ from datetime import date, time, timedelta
 from decimal import Decimal
 from typing import Any
 
-from .personal import Personal, peek
+from .personal import Personal, checking, peek
 
 # JSON has no such types, so a `dump` must choose their form.
 FORMATTED = date | time | timedelta | Decimal
@@ -46,6 +46,7 @@ def find_loss(given: Any, back: Any, path: str, to_plain: Callable[[Any], Any], 
     return path if is_other_class else None
 
 
+@checking()
 def is_equal(given: Any, back: Any) -> bool:
     """A comparison that has no answer counts as a difference. That of two NumPy arrays raises ValueError."""
     try:

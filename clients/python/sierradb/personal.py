@@ -10,11 +10,15 @@ The library's own checks use `peek`, which doesn't count.
 
 A fold that may store a snapshot notes its *exposure*: whether anything in it has looked at a value, in any way."""
 
+import contextlib
 import copy
+import logging
 import re
+import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator, Sized
 from contextvars import ContextVar
+from numbers import Number
 from typing import Any, Generic, NamedTuple, NoReturn, Self, TypeVar, final
 
 from .errors import MisuseError
@@ -22,6 +26,11 @@ from .errors import MisuseError
 T_co = TypeVar("T_co", covariant=True)
 SUBJECT = re.compile(r"[A-Za-z0-9_.{}-]{1,128}")
 OPEN, VALUE, SEALED = "$personal", "value", "$sealed"
+HASH_TAG = re.compile(r"\{[^}]+\}")
+MISSING_ID = re.compile(r"(?:^|[-_.])(undefined|null|None)$")
+COMPARED = "a Personal is compared with a plain string or number, which it never equals"
+TESTED = "a Personal is always true, even if its value is false, zero or empty"
+logger = logging.getLogger("sierradb")
 
 
 class Reading(NamedTuple):
@@ -73,6 +82,8 @@ class Exposure:
 current_exposure: ContextVar[Exposure | None] = ContextVar("sierradb_exposure", default=None)
 # Codecs know no client. This tells them that some client of the process has a secret, so personal fields are in use.
 secret_in_use = threading.Event()
+is_checking: ContextVar[bool] = ContextVar("sierradb_is_checking", default=False)
+given_warnings: set[str] = set()
 
 
 @final
@@ -125,10 +136,19 @@ class Personal(Generic[T_co]):
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Personal):
+            if isinstance(other, str | Number):
+                warn_of_missing_value(COMPARED)
             return NotImplemented
         if (self._subject, self._box) != (other._subject, other._box):
             return False
         return self.is_sealed or bool(peek(self) == peek(other))
+
+    def __bool__(self) -> bool:
+        """A field is always true, so that `if field` tells it from None and reveals nothing."""
+        value = None if self.is_sealed else self._reveal()
+        if (isinstance(value, Number) and not value) or (isinstance(value, Sized) and is_empty(value)):
+            warn_of_missing_value(TESTED)
+        return True
 
     def __hash__(self) -> int:
         return hash(self._subject)
@@ -166,6 +186,33 @@ class OpenForm(dict[str, Any]):
         return f"{{{OPEN!r}: {super().get(OPEN)!r}, {VALUE!r}: <hidden>}}"
 
 
+def is_empty(value: Sized) -> bool:
+    """Tells whether the value has no items. A NumPy array without dimensions has no length, and isn't empty."""
+    try:
+        return len(value) == 0
+    except TypeError:
+        return False
+
+
+@contextlib.contextmanager
+def checking() -> Iterator[None]:
+    """Marks the library's own comparisons of an application's objects, which get no warning about `.value`."""
+    token = is_checking.set(True)
+    try:
+        yield
+    finally:
+        is_checking.reset(token)
+
+
+def warn_of_missing_value(mistake: str) -> None:
+    """Warns once of code that treats a field as its value. The place is that of the caller of Personal's method."""
+    if mistake not in given_warnings and not is_checking.get():
+        given_warnings.add(mistake)
+        frame = sys._getframe(1)
+        frame = frame.f_back or frame
+        logger.warning("%s: use its `.value` (%s:%s)", mistake, frame.f_code.co_filename, frame.f_lineno)
+
+
 def checked_name(name: str) -> str:
     """Refuses a name that an open form lacks, since a None in its place would read as a forgotten value."""
     if name not in (OPEN, VALUE):
@@ -183,6 +230,16 @@ def checked_subject(subject: str) -> str:
     if not is_subject(subject):
         raise MisuseError("a subject has 1 to 128 letters, digits or characters of _.-{}, such as a random id")
     return str.__str__(subject)
+
+
+def check_ids(subjects: Iterable[str]) -> None:
+    """Refuses new values for a subject that was made of a missing id, since many people would share its key."""
+    for subject in subjects:
+        if found := MISSING_ID.search(HASH_TAG.sub("", subject, count=1)):
+            raise MisuseError(
+                f"a subject ends in {found[1]}, so its id seems to be missing, and one `forget` would hit many people: "
+                "give Personal the person's id"
+            )
 
 
 def is_open_form(plain: object) -> bool:

@@ -4,7 +4,6 @@ The count of readings can't see what has happened before an event is encoded, bu
 a mapper has made of a Personal is refused. A copy of a value and a Personal within a string get only a warning, because
 users' data can look the same. No message quotes the event."""
 
-import itertools
 import re
 from collections.abc import Iterator, Sequence
 
@@ -15,9 +14,11 @@ from .model import NewEvent
 from .personal import VALUE, is_subject
 from .scanning import SPACE, STRING, objects_in, spliced, string_of
 
-# A shorter string would often occur by chance. Only the first strings are tried, so that the time stays linear.
+# A shorter string would often occur by chance. To keep the time linear, only the first strings of an event and of its
+# commit are searched for within other text. The rest are found only as whole strings, tags or stream names.
 COPY_BYTES_MIN, STRINGS_MAX = 8, 32
 STRING_OR_NAME = re.compile(rb"(%s)(%s:)?" % (STRING, SPACE))
+DELIMITER = re.compile(rb'["\0]')
 SERIALISED = re.compile(rb"\$personal|personal\('[^']{1,128}', <(?:hidden|sealed|forgotten)>\)")
 
 
@@ -26,8 +27,29 @@ def needs_screening(events: Sequence[NewEvent], content: bytes) -> bool:
     return b'"subject"' in content or b"personal" in b"".join([content, *map(labels_of, events)]).lower()
 
 
-def screen(event: NewEvent, draft: Draft) -> Iterator[str]:
-    """Refuses an event with a mapped Personal, and yields the warnings about any other."""
+def screen(commit: Sequence[tuple[NewEvent, Draft]]) -> Iterator[str]:
+    """Refuses a commit with a mapped Personal, and yields the warnings about its events."""
+    strings = [list(dict.fromkeys(strings_in(draft))) for _, draft in commit]
+    of_commit = list(dict.fromkeys(texts for own in strings for texts in own))
+    whole = {text for texts in of_commit for text in texts}
+    for (event, draft), own in zip(commit, strings, strict=True):
+        outside = checked_outside(event, draft)
+        sought = {text for texts in own[:STRINGS_MAX] + of_commit[:STRINGS_MAX] for text in texts}
+        if whole and (any(text in outside for text in sought) or not whole.isdisjoint(DELIMITER.split(outside))):
+            yield (
+                f"{event.type} has a copy of a personal value outside its field, which is stored plain, so `forget` "
+                "won't reach it: look for a constructor, a cached getter, a codec, a tag or a stream name that copies "
+                "it, also from another event of the commit"
+            )
+        if SERIALISED.search(outside) or any(SERIALISED.search(value.lower()) for _, value in draft.values()):
+            yield (
+                f"{event.type} seems to have a Personal that was turned into a string, so its value is lost or stored "
+                "plain: put the Personal itself into the payload, and build a new one from its `value`"
+            )
+
+
+def checked_outside(event: NewEvent, draft: Draft) -> bytes:
+    """Returns all of the event that is stored plain, in lower case. Refuses an event with a mapped Personal."""
     payload, metadata = without(draft.payload, draft.forms), draft.metadata or b""
     if has_mapped_personal(payload) or has_mapped_personal(metadata):
         raise MisuseError(
@@ -37,17 +59,7 @@ def screen(event: NewEvent, draft: Draft) -> Iterator[str]:
         )
     if b"$personal" in payload:  # The draft doesn't list the forms without a value.
         payload = without(draft.payload, forms_in(draft.payload))
-    outside = b"\0".join([payload, metadata, labels_of(event)]).lower()
-    if any(text.lower() in outside for texts in itertools.islice(strings_in(draft), STRINGS_MAX) for text in texts):
-        yield (
-            f"{event.type} has a copy of a personal value outside its field, which is stored plain, so `forget` won't "
-            "reach it: look for a constructor, a cached getter, a codec, a tag or a stream name that copies it"
-        )
-    if SERIALISED.search(outside):
-        yield (
-            f"{event.type} seems to have a Personal that was turned into a string, so its value is lost or stored "
-            "plain: put the Personal itself into the payload"
-        )
+    return b"\0".join([payload, metadata, labels_of(event)]).lower()
 
 
 def labels_of(event: NewEvent) -> bytes:
@@ -71,9 +83,9 @@ def has_mapped_personal(text: bytes) -> bool:
     return False
 
 
-def strings_in(draft: Draft) -> Iterator[set[bytes]]:
-    """Yields each long string within the personal values, both as JSON spells it and as UTF-8. Names don't count."""
+def strings_in(draft: Draft) -> Iterator[tuple[bytes, bytes]]:
+    """Yields the values' long strings in lower case, both as UTF-8 and as JSON spells it. Names don't count."""
     for _, value in draft.values():
         for found in STRING_OR_NAME.finditer(value):
             if not found[2] and len(text := string_of(found[1]).encode(errors="replace")) >= COPY_BYTES_MIN:
-                yield {text, found[1][1:-1]}
+                yield text.lower(), found[1][1:-1].lower()

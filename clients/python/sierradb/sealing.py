@@ -34,9 +34,8 @@ class Sealer:
     def __init__(self, session: Session, events: Sequence[NewEvent]) -> None:
         self._drafts = [(event, draft_of(event.payload, event.metadata)) for event in events]
         self._keys: dict[str, Key] = {}
-        for event, draft in self._drafts if session.secrets else ():
-            for warning in screen(event, draft):
-                session.warn_once(warning)
+        for warning in screen(self._drafts) if session.secrets else ():
+            session.warn_once(warning)
 
     def add(self, event: NewEvent) -> None:
         """Adds an event of the library's own, which has no personal field."""

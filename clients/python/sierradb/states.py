@@ -9,9 +9,11 @@ from datetime import datetime
 from enum import Enum
 from typing import Any
 
+from .personal import checking
 from .plain import SCALARS
 
 
+@checking()
 def is_faithful(state: Any, copy: Any) -> bool:
     """Tells whether the copy is equal, and has the same types, attributes and order in all its parts."""
     if state != copy:

@@ -4,7 +4,7 @@ personal.py defines the forms. An Opener knows the keys. The errors say what is 
 
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Any, NoReturn, TypeAlias
 
 from .errors import MisuseError
@@ -84,6 +84,44 @@ def with_personals(data: Any) -> Any:
             return Personal(data[OPEN], unnested(data[VALUE]))
         return {name: with_personals(item) for name, item in data.items()}
     return type(data)(map(with_personals, data)) if type(data) in (list, tuple) else data
+
+
+def reconciled(upcast: Any, stored: Any) -> Any:
+    """Returns the upcasters' result, in which a subject must be forgotten exactly if it is in the stored data."""
+    before = states_in(stored)
+    forgotten = {subject for subject, states in before.items() if states == {"null"}}
+    upcast = without_values(upcast, forgotten) if forgotten else upcast
+    after = states_in(upcast)
+    if before.keys() - after.keys() and after.keys() - before.keys():
+        raise MisuseError("an upcaster has replaced a subject, so `forget` would miss its value: keep the stored one")
+    if any("value" in after.get(subject, ()) for subject in forgotten):
+        raise MisuseError("an upcaster has given a forgotten subject a value: return only dictionaries and lists")
+    if any("null" in states and before.get(subject) == {"value"} for subject, states in after.items()):
+        raise MisuseError(
+            "an upcaster has returned a null personal value, but its subject isn't forgotten: give the field a value, "
+            "or leave it out"
+        )
+    return upcast
+
+
+def states_in(data: Any) -> dict[str, set[str]]:
+    """Returns, for each subject, which of `sealed`, `null` and `value` its fields are."""
+    states: dict[str, set[str]] = {}
+    for part in parts_in(data):
+        field = Personal(part[OPEN], part[VALUE]) if isinstance(part, dict) and is_open_form(part) else part
+        if isinstance(field, Personal):
+            state = "sealed" if field.is_sealed else "null" if field.is_forgotten else "value"
+            states.setdefault(field.subject, set()).add(state)
+    return states
+
+
+def without_values(data: Any, subjects: Container[str]) -> Any:
+    """Returns the data with no value in the fields of these subjects."""
+    if isinstance(data, Personal):
+        return Personal(data.subject, None) if data.subject in subjects else data
+    if type(data) is dict:
+        return {name: without_values(item, subjects) for name, item in data.items()}
+    return type(data)(without_values(item, subjects) for item in data) if type(data) in (list, tuple) else data
 
 
 def unnested(value: Any) -> Any:

@@ -120,5 +120,15 @@ MISTAKES = {
     "P21 a mapped field is stored": ("screening", "has_mapped_personal(payload) or ", "", "a_mapper_makes"),
     "P22 a copy in another case is missed": ("screening", "labels_of(event)]).lower()", "labels_of(event)])",
                                              "one_warning_each"),
-    "P22 a serialised field is missed": ("screening", "if SERIALISED.search(outside):", "if False:", "warning_each"),
+    "P22 a serialised field is missed": ("screening", "SERIALISED.search(outside) or ", "", "warning_each"),
+    "P22 a printed field within a value is missed": (
+        "screening", "SERIALISED.search(value.lower())", "False", "printed_within_a_value"),
+    "P22 a copy within another event is missed": ("screening", " + of_commit[:STRINGS_MAX]", "", "another_event"),
+    "P22 a late copy is missed": (
+        "screening", "not whole.isdisjoint(DELIMITER.split(outside))", "False", "another_event"),
+    "P23 an upcaster replaces a subject": (
+        "unsealing", "if before.keys() - after.keys() and", "if False and", "fake_forget"),
+    "P23 an upcaster undoes forget": ("unsealing", 'if states == {"null"}}', "if False}", "undo_forget"),
+    "P23 an upcaster fakes forget": ("unsealing", 'before.get(subject) == {"value"}', "False", "fake_forget"),
+    "P24 a missing id is a subject": ("personal", "in subjects:", "in ():", "missing_id"),
 }
