@@ -89,7 +89,7 @@ def test_forgotten_has_the_subjects_whose_version_0_is_erased(app, connect, loss
     """An operator's erasure counts, and so does `forget` after a trim. A trim doesn't, nor another version, nor a
     stream with another partition key. No key is fetched, and none is needed. (Scenario P13.)"""
     subjects = {word: place.subject(word) for word in ("XDEL", "DEL", "later", "trimmed", "both", "keyed", "new")}
-    for word in "XDEL", "DEL", "later", "later", "trimmed", "both", "keyed":
+    for word in "XDEL", "DEL", "later", "later", "trimmed", "both":
         place.store_key(subjects[word])
     streams = {word: f"sealkey-{subject}" for word, subject in subjects.items()}
     place.store_raw(elsewhere := f"{{{uuid.uuid4()}}}{streams['keyed']}", "{}", None)
