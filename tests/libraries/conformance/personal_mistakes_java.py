@@ -53,5 +53,5 @@ MISTAKES = {
     "P18 every projection looks for subjects": ("Projection", "session.secrets == null ?", "false ?", "always_has"),
     "P20 a plain downcast ignores forget": ("Commit", "unwrapped.addAll(encoded.unwrapped());", "", "honours_forget"),
     "P21 a mapped Personal passes": ("Copies", "hasMapped(outside) ||", "", "what_a_mapper"),
-    "P22 a copy gets no warning": ("Copies", "hasCopy(outside, names)", "false", "a_copied_value"),
+    "P22 a copy gets no warning": ("Copies", "hasCopy(tried, outside, names)", "false", "a_copied_value"),
 }

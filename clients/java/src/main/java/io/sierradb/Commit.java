@@ -159,7 +159,7 @@ final class Commit<E> {
           events.size() + " events are too many for one transaction");
     }
     if (session.hasSecret()) {
-      copies.forEach(event -> event.check(session::warnOnce));
+      Copies.check(copies, session::warnOnce);
     }
     copies.clear();
     if (!unsealed.isEmpty() || !unwrapped.isEmpty()) {

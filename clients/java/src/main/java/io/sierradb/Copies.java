@@ -12,6 +12,7 @@ import java.util.List;
 import java.util.Locale;
 import java.util.function.Consumer;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /**
  * Looks in a new event for copies of personal fields that were made before its encoding, where the
@@ -28,7 +29,20 @@ record Copies(NewEvent<?> event, Encoded encoded, Metadata metadata) {
   private static final byte[] NULL = "null".getBytes(UTF_8);
   private static final Pattern PRINTED = Pattern.compile("Personal\\[[\\w.{}-]{1,128}]");
 
-  void check(Consumer<String> warn) {
+  /** Searches each event of a commit for its own first strings, and for those of the commit. */
+  static void check(List<Copies> commit, Consumer<String> warn) {
+    List<List<String>> own = commit.stream().map(Copies::personalStrings).toList();
+    List<String> shared = own.stream().flatMap(List::stream).distinct().limit(STRINGS_MAX).toList();
+    for (int at = 0; at < commit.size(); at++) {
+      List<String> tried =
+          own.get(at).isEmpty()
+              ? shared
+              : Stream.concat(own.get(at).stream(), shared.stream()).distinct().toList();
+      commit.get(at).search(tried, warn);
+    }
+  }
+
+  private void search(List<String> tried, Consumer<String> warn) {
     String type = encoded.payload().type();
     byte[] all = encoded.payload().bytes();
     byte[] outside =
@@ -41,14 +55,17 @@ record Copies(NewEvent<?> event, Encoded encoded, Metadata metadata) {
               + " further member");
     }
     String names = event.stream() + "\n" + String.join("\n", event.tags());
-    if (hasCopy(outside, names)) {
+    if (hasCopy(tried, outside, names)) {
       warn.accept(
           "an event of the type %s has a string of a personal value also outside that field,"
                   .formatted(type)
-              + " where forget won't remove it: don't copy it into another field, the metadata, a"
-              + " tag or the stream's name");
+              + " where forget won't remove it: don't copy it into another field or event, the"
+              + " metadata, a tag or the stream's name");
     }
-    if (hasText(new String(outside, ISO_8859_1)) || hasText(metadata + "\n" + names)) {
+    if (hasText(new String(outside, ISO_8859_1))
+        || hasText(metadata + "\n" + names)
+        || (!encoded.forms().isEmpty()
+            && values().anyMatch(value -> hasText(new String(value, ISO_8859_1))))) {
       warn.accept(
           "an event of the type %s seems to have a Personal that was turned into text,"
                   .formatted(type)
@@ -81,22 +98,32 @@ record Copies(NewEvent<?> event, Encoded encoded, Metadata metadata) {
         && subject.text(json).filter(Forms::isSubject).isPresent();
   }
 
-  private boolean hasCopy(byte[] outside, String names) {
-    if (encoded.values().isEmpty()) {
+  private boolean hasCopy(List<String> tried, byte[] outside, String names) {
+    if (tried.isEmpty()) {
       return false;
     }
     var plain = new ArrayList<>(JsonScanner.stringsOf(outside, true));
     plain.addAll(JsonScanner.stringsOf(metadata.bytes(), true));
     plain.add(names);
     String searched = lowerAscii(String.join("\n", plain));
-    return encoded.values().stream()
-        .map(form -> form.valueIn(encoded.payload().bytes()))
+    return tried.stream().anyMatch(searched::contains);
+  }
+
+  private Stream<byte[]> values() {
+    return encoded.values().stream().map(form -> form.valueIn(encoded.payload().bytes()));
+  }
+
+  private List<String> personalStrings() {
+    if (encoded.forms().isEmpty()) {
+      return List.of();
+    }
+    return values()
         .flatMap(value -> JsonScanner.stringsOf(value, false).stream())
         .filter(text -> text.getBytes(UTF_8).length >= STRING_BYTES_MIN)
         .map(text -> lowerAscii(text.substring(0, Math.min(text.length(), COMPARED_CHARS_MAX))))
         .distinct()
         .limit(STRINGS_MAX)
-        .anyMatch(searched::contains);
+        .toList();
   }
 
   private static boolean hasText(String text) {

@@ -3,8 +3,10 @@ package io.sierradb;
 import io.sierradb.internal.Forms;
 import io.sierradb.internal.Forms.Form;
 import io.sierradb.internal.Readings;
+import io.sierradb.internal.Refusal;
 import java.util.List;
 import java.util.function.BiFunction;
+import java.util.regex.Pattern;
 
 /**
  * A new event's payload as its codec has written it, with the open forms of its personal fields.
@@ -12,11 +14,17 @@ import java.util.function.BiFunction;
  * has read it. Those values' subjects are {@code unwrapped}.
  */
 record Encoded(Payload payload, List<Form> forms, List<String> unwrapped) {
+  private static final Pattern HASH_TAG = Pattern.compile("\\{[^}]*}");
+  private static final Pattern MISSING_ID = Pattern.compile("(.*[-_.])?(undefined|null|None)");
+
   static <E> Encoded of(Codec<E> codec, E data) {
     var readings = new Readings();
     Payload payload = readings.during(() -> codec.encode(data));
-    return new Encoded(
-        payload, readings.match(payload.type(), payload.bytes()), readings.unwrapped());
+    List<Form> forms = readings.match(payload.type(), payload.bytes());
+    var encoded = new Encoded(payload, forms, readings.unwrapped());
+    encoded.values().forEach(form -> encoded.refuseMissingId(form.subject()));
+    encoded.unwrapped.forEach(encoded::refuseMissingId);
+    return encoded;
   }
 
   /** Returns the forms that must be sealed. */
@@ -36,5 +44,14 @@ record Encoded(Payload payload, List<Form> forms, List<String> unwrapped) {
         open,
         values(),
         form -> Forms.sealed(form.subject(), boxOf.apply(form.subject(), form.valueIn(open))));
+  }
+
+  private void refuseMissingId(String subject) {
+    if (MISSING_ID.matcher(HASH_TAG.matcher(subject).replaceFirst("")).matches()) {
+      throw new Refusal(
+          payload.type()
+              + " has a subject that ends in undefined, null or None. A missing id would make one"
+              + " subject of many people: pass the person's id");
+    }
   }
 }

@@ -49,7 +49,11 @@ record AfterForget(Json json, Schema<?> schema, int version) {
   private int personalsIn(byte[] bytes) {
     var readings = new Readings();
     try {
-      Object event = json.read(schema.upcast(bytes, version), schema.kind());
+      byte[] newest = schema.upcast(bytes, version);
+      if (version < schema.newest()) {
+        newest = new StoredFields(bytes).enforceOn(newest);
+      }
+      Object event = json.read(newest, schema.kind());
       readings.during(() -> json.write(event));
     } catch (RuntimeException e) {
       String path = schema.writtenType() + json.problemOf(e).path();

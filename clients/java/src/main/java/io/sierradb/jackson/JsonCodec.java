@@ -35,8 +35,9 @@ import org.slf4j.LoggerFactory;
  * instances of the old one read.
  *
  * <p>A {@link Personal} field reaches an upcaster as the map of its open form, and a downcaster as
- * a Personal of plain values. Both may return a Personal. Only a client or a Fixture can encode an
- * event that has a personal value.
+ * a Personal of plain values. Both may return a Personal. An upcaster can change neither a stored
+ * subject, nor whether it is forgotten. Only a client or a Fixture can encode an event that has a
+ * personal value.
  */
 public final class JsonCodec<E> implements Codec<E> {
   private static final byte[] NO_FIELDS = {'{', '}'};
@@ -199,6 +200,9 @@ public final class JsonCodec<E> implements Codec<E> {
       throw new Refusal(
           payload.type()
               + " has a personal field within another: an upcaster must wrap only plain values");
+    }
+    if (payload.schemaVersion() < schema.newest() && Forms.OF_SEALED_EVENT.get() != null) {
+      bytes = new StoredFields(stored).enforceOn(bytes);
     }
     try {
       return Optional.of(read(payload.type(), schema.kind(), bytes, forms));

@@ -90,6 +90,9 @@ final class PersonalTest {
   @JsonTypeName("Placed")
   record AsAnything(int cents, Personal<Object> to) {}
 
+  @JsonTypeName("Placed")
+  record Pair(int cents, Personal<Address> to, Personal<Address> from) {}
+
   record Road(String road) {}
 
   @JsonTypeName("Placed")
@@ -533,6 +536,104 @@ final class PersonalTest {
   }
 
   @Test
+  void anUpcasterMayNotReplaceASubject() {
+    db.append(NewEvent.of(stream, placed));
+    var other = Personal.of(subject + "b", ADDRESS);
+    for (Codec<Placed> codec : putting("to", other)) {
+      String text = assertQuiet(DecodingException.class, () -> last(codec));
+      assertTrue(text.contains("keep the stored subject"), text);
+    }
+    var adding =
+        JsonCodec.of(Pair.class).withUpcaster(Pair.class, 1, old -> with(old, "from", other));
+    assertEquals(new Pair(1250, placed.to, other), last(adding));
+    putting("to", null).forEach(dropping -> assertEquals(new Placed(1250, null), last(dropping)));
+  }
+
+  @Test
+  void anUpcasterNeitherFakesNorUndoesForget() {
+    db.append(NewEvent.of(stream, placed));
+    Personal<Address> forgotten = Personal.of(subject, null);
+    for (Codec<Placed> codec : putting("to", forgotten)) {
+      String text = assertQuiet(DecodingException.class, () -> last(codec));
+      assertTrue(text.contains("isn't forgotten"), text);
+    }
+    var unknown = Personal.of(subject, new Address("unknown"));
+    putting("to", unknown).forEach(codec -> assertEquals(unknown, last(codec).to));
+    db.forget(subject);
+    putting("to", unknown).forEach(codec -> assertEquals(forgotten, last(codec).to));
+  }
+
+  @Test
+  void anUpcasterMayKeepAStoredNullBesideAValue() {
+    var pair = new Pair(1, placed.to, Personal.of(subject, null));
+    var codec = JsonCodec.of(Pair.class);
+    db.withCodec(codec).append(NewEvent.of(stream, pair));
+    assertEquals(pair, last(codec.withUpcaster(Pair.class, 1, old -> old)));
+  }
+
+  @Test
+  void anUpcastersDefaultHidesNoFailureAfterForget() {
+    var name = Personal.of(subject, VALUE);
+    var codec =
+        JsonCodec.of(Validated.class)
+            .withUpcaster(Validated.class, 1, old -> with(old, "name", name))
+            .writing(Validated.class, 1, fields -> fields);
+    Executable append = () -> db.withCodec(codec).append(NewEvent.of(stream, new Validated(name)));
+    assertTrue(assertQuiet(IllegalArgumentException.class, append).contains("after forget"));
+  }
+
+  @Test
+  void aMissingIdIsNoSubjectForANewValue() {
+    var plain =
+        JsonCodec.of(Placed.class)
+            .withUpcaster(Placed.class, 1, old -> old)
+            .writingPlain(Placed.class, 1, fields -> with(fields, "to", valueIn(fields)))
+            .unchecked();
+    for (String missing : List.of("null", "c-undefined", "c_None", "c.null{acme}", "{acme}null")) {
+      var event = NewEvent.of(stream, new Placed(1, Personal.of(missing, ADDRESS)));
+      for (var client : List.of(db, db.withCodec(plain))) {
+        String text = assertQuiet(IllegalArgumentException.class, () -> client.append(event));
+        assertTrue(text.contains("missing id"), text);
+      }
+    }
+    db.forget("null");
+    for (Personal<Address> field :
+        List.of(
+            Personal.<Address>of("null", null),
+            Personal.of("annull", ADDRESS),
+            Personal.of("null-1", ADDRESS))) {
+      db.append(NewEvent.of(stream, new Placed(1, field)));
+      assertEquals(field, last(JsonCodec.of(Placed.class)).to);
+    }
+  }
+
+  @Test
+  void aCopyInAnotherEventOfTheCommitGetsOneWarning() {
+    var codec = JsonCodec.of(Placed.class);
+    var event = NewEvent.of(stream, placed);
+    var copy =
+        NewEvent.of(stream, new Placed(1, null)).withMetadata(Metadata.of(Map.of("at", VALUE)));
+    assertEquals(1, warningsOf(codec, List.of(event, copy), "outside that field"));
+    assertEquals(1, warningsOf(codec, List.of(copy, event), "outside that field"));
+
+    var many = new ArrayList<NewEvent<Placed>>();
+    for (int at = 0; at < 100; at++) {
+      many.add(
+          NewEvent.of(stream, new Placed(1, Personal.of(subject, new Address("Street " + at)))));
+    }
+    many.add(event.withMetadata(copy.metadata()));
+    assertEquals(1, warningsOf(codec, many, "outside that field"));
+  }
+
+  @Test
+  void aPersonalAsTextWithinAValueGetsOneWarning() {
+    var codec = JsonCodec.of(Placed.class);
+    var printed = new Placed(1, Personal.of(subject, new Address("c/o " + placed.to)));
+    assertEquals(1, warningsOf(codec, NewEvent.of(stream, printed), "into text"));
+    assertEquals(0, warningsOf(codec, NewEvent.of(stream, placed), "into text"));
+  }
+
+  @Test
   void anEmptyOptionalIsNoValue() {
     for (Object empty : List.of(Optional.empty(), OptionalInt.empty())) {
       String text = assertQuiet(IllegalArgumentException.class, () -> Personal.of(subject, empty));
@@ -582,6 +683,18 @@ final class PersonalTest {
     return forgets ? model.forget((sql, forgotten) -> {}) : model;
   }
 
+  /** Returns one codec of each kind, whose upcaster sets this field. */
+  private static List<Codec<Placed>> putting(String name, Personal<Address> field) {
+    var codecs = new ArrayList<Codec<Placed>>();
+    for (Object mapper : MAPPERS) {
+      var codec = JsonCodec.of(Placed.class, mapper);
+      codecs.add(codec.withUpcaster(Placed.class, 1, old -> with(old, name, field)));
+    }
+    var trees = JacksonCodec.of(Placed.class);
+    codecs.add(trees.withUpcaster(Placed.class, 1, old -> ((ObjectNode) old).putPOJO(name, field)));
+    return codecs;
+  }
+
   /** Expects each codec to refuse the event with this advice. */
   @SuppressWarnings("unchecked")
   private <E> void assertRefused(E event, String advice) {
@@ -597,8 +710,12 @@ final class PersonalTest {
 
   /** Appends the event twice by a new client, and counts the warnings that have this text. */
   private static <E> long warningsOf(Codec<E> codec, NewEvent<E> event, String text) {
+    return warningsOf(codec, List.of(event, event), text);
+  }
+
+  private static <E> long warningsOf(Codec<E> codec, List<NewEvent<E>> commit, String text) {
     try (var fresh = connect(SECRET)) {
-      String log = logOf(() -> fresh.withCodec(codec).append(List.of(event, event)));
+      String log = logOf(() -> fresh.withCodec(codec).append(commit));
       assertFalse(log.toLowerCase(Locale.ROOT).contains("quince"), log);
       return count(log, text);
     }
