@@ -23,6 +23,7 @@ from support.proxy import Proxy
 from support.timing import DEADLINE_S
 
 APPEND = re.compile(r"xadd|em?append|ecommit", re.IGNORECASE)
+BOX = re.compile(rb'(?<="\$sealed":")[^"]*')  # A personal field has other bytes in each run.
 LOSSES_MAX = 12  # in each example: some append hundreds of times
 # Examples in these languages retry by themselves. A program in another language stops at the error.
 RETRYING = {"python"}
@@ -45,7 +46,7 @@ def appends(snippet):
 def events_of(node):
     with node.client() as client:
         pages = client.pipeline(("EPSCAN", partition, "-", "+", "COUNT", 10000) for partition in range(32))
-    return sorted((event["stream_id"], event["stream_version"], event["event_name"], event["payload"],
+    return sorted((event["stream_id"], event["stream_version"], event["event_name"], BOX.sub(b"", event["payload"]),
                    event.get("tags")) for page in pages for event in resp.scan(page)[1]
                   if not event["stream_id"].startswith(b"$deletions"))
 
