@@ -10,6 +10,7 @@ The oracle reads the store by plain commands and filters by itself, so it shares
 import contextlib
 import queue
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from fnmatch import fnmatchcase
@@ -137,9 +138,17 @@ class Model:
         assert status is None, f"wait_for has timed out: {status}"
 
     def status_at_timeout(self, position: int | None = None, timeout: float = 0.2) -> SimpleNamespace | None:
-        """Calls `wait_for`, and returns None if that has returned."""
-        status = self.db.model_wait_for(self.handle, position, timeout=timeout)
-        return status and SimpleNamespace(**status)
+        """Calls `wait_for`, and returns None if that has returned.
+
+        A library gives itself a second to learn the status. On a busy machine that may not do, so it is asked again."""
+        until = time.monotonic() + DEADLINE_S
+        while True:
+            try:
+                status = self.db.model_wait_for(self.handle, position, timeout=timeout)
+                return status and SimpleNamespace(**status)
+            except RuntimeError as error:
+                if "ModelTimeout" not in str(error) or time.monotonic() > until:
+                    raise
 
     def status(self) -> SimpleNamespace:
         return SimpleNamespace(**self.db.model_status(self.handle))

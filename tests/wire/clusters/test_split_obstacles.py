@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 from support.cluster import SECRET, waited
-from support.installation import DAEMONS, install, replace, starts
+from support.installation import DAEMONS, install, replace
 from support.node import build_dir, freeze, wait_for
 from support.splits import meta_of, split_of, wait_until_clean
 from support.timing import DEADLINE_S
@@ -190,8 +190,8 @@ def test_a_reload_that_meets_a_restart_is_carried_out(start):
     with running(node, "reload") as command:
         wchan = Path(f"/proc/{command.pid}/wchan")
         wait_for("the command waits for its answer", lambda: "poll" in wchan.read_text(encoding="utf-8"))
-        before = starts(node)
         node.kill()
         node.start()
         assert end_of(command).startswith("reloaded")
-        wait_for("the start and the reload", lambda: starts(node) == before + 2)
+        # The reload may come before the start has logged that it is ready.
+        assert node.log_text().count("event=node.starting_again") == 1
