@@ -98,10 +98,12 @@ class Instance:
         self.ended.result(DEADLINE_S)
 
     def abort(self) -> None:
+        """Stops the model, and holds no more calls. A failing handler goes on failing, as a retry may be under way."""
+        script = self._script
         if not self.ended.done():
             with contextlib.suppress(BrokenPipeError):  # the driver has been killed
                 self._driver.say(self._id, abort=True)
-        self.deploy()
+        self.deploy(lambda call: call.steps if (steps := script(call)) is None else steps)
 
     def _serve(self) -> None:
         while "call" in (line := self._driver.inboxes[self._id].get()):
