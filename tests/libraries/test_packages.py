@@ -112,10 +112,12 @@ def dependencies(checkout):
 
 @pytest.fixture(scope="module")
 def ts_runner(node_project):
-    """Returns the command that the libraries' guide prints. Node.js replaces its shell, so that Page.run can end it."""
+    """Returns the command that the libraries' guide prints. Node.js replaces its shell, so that Page.run can end it,
+    and runs in the page's folder, whose files an example may read."""
     run("npm install @electric-sql/pglite@0.6.4", node_project)
     command = re.search(r"`(npx tsc .*?)`", doc_tables.read("docs/guides/libraries.md"))[1]
-    return ["bash", "-ec", f"cd {node_project}; cp {{}} example.mts; {command.replace('&& ', '&& exec ')}"]
+    command = command.replace("&& node ", f'&& cd "$OLDPWD" && exec node {node_project}/')
+    return ["bash", "-ec", f"cd {node_project}; cp {{}} example.mts; {command}"]
 
 
 @pytest.fixture(scope="module")
