@@ -196,7 +196,7 @@ JAVA = {
                                       "rolling"),
     "a renamed field reads as 0": ("jackson/Renamings", "!unknown.isEmpty() &&", "false &&", "can_t_read"),
     "a renamed type drops out": ("Fold", "event.skip();", "", "can_t_read"),
-    "a snapshot is decoded": ("Event", "if (isSnapshot() &&", "if (false &&", "does_not_ask"),
+    "a snapshot is decoded": ("Event", "if (isSnapshot(type) &&", "if (false &&", "does_not_ask"),
     "another fold's snapshot": ("SnapshotCache", "return !stated.equals(own)", "return false", "two_folds"),
     "a dump fails the command": ("SnapshotCache", "why = \"can't be", "throw e; //", "without_a_snapshot"),
     "a dump changes the state": ("SnapshotCache", "return json.isPresent();", "return true;", "without_a_snapshot"),

@@ -84,8 +84,12 @@ final class Commit<E> {
       if (!encoded.values().isEmpty()) {
         unsealed.put(clauses.bytes.size() - 1, encoded);
       }
-      clauses.addIf(!metadata.equals(Metadata.NONE), "METADATA", metadata.bytes());
-      clauses.addIf(!event.tags().isEmpty(), "TAGS", String.join(",", event.tags()));
+      if (!metadata.equals(Metadata.NONE)) {
+        clauses.add("METADATA", metadata.bytes());
+      }
+      if (!event.tags().isEmpty()) {
+        clauses.add("TAGS", String.join(",", event.tags()));
+      }
       if (event.due() != null) {
         clauses.add("DUE", event.due().toEpochMilli());
       }

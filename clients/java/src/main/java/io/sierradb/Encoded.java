@@ -22,8 +22,10 @@ record Encoded(Payload payload, List<Form> forms, List<String> unwrapped) {
     Payload payload = readings.during(() -> codec.encode(data));
     List<Form> forms = readings.match(payload.type(), payload.bytes());
     var encoded = new Encoded(payload, forms, readings.unwrapped());
-    encoded.values().forEach(form -> encoded.refuseMissingId(form.subject()));
-    encoded.unwrapped.forEach(encoded::refuseMissingId);
+    if (!forms.isEmpty() || !encoded.unwrapped.isEmpty()) {
+      encoded.values().forEach(form -> encoded.refuseMissingId(form.subject()));
+      encoded.unwrapped.forEach(encoded::refuseMissingId);
+    }
     return encoded;
   }
 

@@ -35,8 +35,11 @@ public final class Event<E> implements Batch.Item<E> {
   private final Codec<E> codec;
   private final int deliveries;
 
-  /** Whoever returns the event to the application sets this, by {@link Opener#prepare}. */
-  transient volatile Opener opener = Opener.NONE;
+  /**
+   * Whoever returns the event to the application sets this first, by {@link Opener#prepare}. It
+   * isn't volatile, since that would cost two memory fences for each event.
+   */
+  transient Opener opener = Opener.NONE;
 
   /** The source names the stream if the row doesn't, as in a read of a single stream. */
   Event(Reply row, String source, Codec<E> codec, int deliveries) {
@@ -76,18 +79,20 @@ public final class Event<E> implements Batch.Item<E> {
    * read.
    */
   public Optional<E> data() {
-    if (isSnapshot() && !codec.mayDecodeAs(type(), Payload.class)) {
+    String type = type();
+    if (isSnapshot(type) && !codec.mayDecodeAs(type, Payload.class)) {
       return Optional.empty(); // the application may have a type of that name
     }
     if (isRaw()) {
       return codec.decode(payload());
     }
-    String sealed = metadata().sealedVersion().orElse(null);
+    Metadata metadata = metadata();
+    String sealed = metadata.sealedVersion().orElse(null);
     if (sealed != null) {
-      return codec.mayDecodeAs(type(), Object.class) ? decodeSealed(sealed) : Optional.empty();
+      return codec.mayDecodeAs(type, Object.class) ? decodeSealed(sealed) : Optional.empty();
     }
     try {
-      Payload payload = payload();
+      var payload = new Payload(type, metadata.schemaVersion(), storedBytes());
       opener.notice(payload);
       return codec.decode(payload);
     } catch (RuntimeException e) {
@@ -157,7 +162,7 @@ public final class Event<E> implements Batch.Item<E> {
    */
   void skip() {
     try {
-      if (!type().startsWith("$") && !LIBRARY_TYPES.contains(type()) && !isSnapshot()) {
+      if (!type().startsWith("$") && !LIBRARY_TYPES.contains(type()) && !isSnapshot(type())) {
         codec.onSkipped(type());
       }
     } catch (RuntimeException e) {
@@ -196,8 +201,8 @@ public final class Event<E> implements Batch.Item<E> {
   }
 
   /** Tells whether this is a fold's cached state, which the libraries store in such streams. */
-  private boolean isSnapshot() {
-    return type().equals("Snapshot") && Keys.bareName(stream()).startsWith("folded-");
+  private boolean isSnapshot(String type) {
+    return type.equals("Snapshot") && Keys.bareName(stream()).startsWith("folded-");
   }
 
   private static byte[] nextString(ByteBuffer resp) {

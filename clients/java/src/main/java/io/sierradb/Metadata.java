@@ -119,7 +119,9 @@ public final class Metadata {
 
   /** Returns the stated schema version: 1 if there is none, and 0 if it isn't a number. */
   int schemaVersion() {
-    if (Arrays.equals(bytes, ONLY_SEALED) || !JsonScanner.mayHaveName(bytes, SCHEMA_NAME)) {
+    if (bytes.length == 0
+        || Arrays.equals(bytes, ONLY_SEALED)
+        || !JsonScanner.mayHaveName(bytes, SCHEMA_NAME)) {
       return 1;
     }
     return asMap().getOrDefault("schema_version", 1) instanceof Number number
@@ -162,7 +164,7 @@ public final class Metadata {
     if (Arrays.equals(bytes, ONLY_SEALED)) {
       return Optional.of(SEALED_VERSION);
     }
-    if (!JsonScanner.mayHaveName(bytes, SEALED_NAME)) {
+    if (bytes.length == 0 || !JsonScanner.mayHaveName(bytes, SEALED_NAME)) {
       return Optional.empty();
     }
     String stated = null;
@@ -174,7 +176,7 @@ public final class Metadata {
 
   /** Adds or removes the entry {@code sealed_version}, and keeps the bytes of all others. */
   Metadata withSealedVersion(boolean isSealed) {
-    if (Forms.hasReservedName(bytes)) {
+    if (bytes.length > 0 && Forms.hasReservedName(bytes)) {
       throw personalRefusal();
     }
     if (!isSealed && sealedVersion().isEmpty()) {

@@ -62,6 +62,20 @@ final class JsonScannerTest {
   }
 
   @Test
+  void theQuickSearchFindsANameAtEachOffset() {
+    for (String filler : List.of("x", "ë", "$", "%", "\\")) {
+      for (int before = 0; before < 20; before++) {
+        for (int after = 0; after < 10; after++) {
+          String text = filler.repeat(before) + "NAME" + filler.repeat(after);
+          assertTrue(Forms.mayBeIn(text.replace("NAME", "$sealed").getBytes(UTF_8)), text);
+          assertTrue(Forms.mayBeIn(text.replace("NAME", "\\u0024").getBytes(UTF_8)), text);
+          assertFalse(Forms.mayBeIn(text.replace("NAME", "$seal").getBytes(UTF_8)), text);
+        }
+      }
+    }
+  }
+
+  @Test
   void deepNestingNeedsNoStack() {
     String form = "{\"$personal\":\"c1\",\"value\":1}";
     String json = "[{\"a\":".repeat(200_000) + form + "}]".repeat(200_000);

@@ -2,7 +2,10 @@ package io.sierradb.internal;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import java.lang.invoke.MethodHandles;
+import java.lang.invoke.VarHandle;
 import java.nio.ByteBuffer;
+import java.nio.ByteOrder;
 import java.nio.charset.CharacterCodingException;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -55,6 +58,9 @@ public final class JsonScanner {
   private static final String ESCAPES = "\"\\/bfnrt";
   private static final String ESCAPED = "\"\\/\b\f\n\r\t";
   private static final int END = -1;
+  private static final long EACH_BYTE = 0x0101010101010101L;
+  private static final VarHandle WORDS =
+      MethodHandles.byteArrayViewVarHandle(long[].class, ByteOrder.LITTLE_ENDIAN);
 
   private final byte[] json;
   private final Visitor visitor; // null if nobody needs the objects
@@ -115,7 +121,7 @@ public final class JsonScanner {
    */
   public static boolean mayHaveName(byte[] json, byte[]... names) {
     byte first = names[0][0];
-    for (int at = 0; at < json.length; at++) {
+    for (int at = find(json, 0, first); at < json.length; at = find(json, at + 1, first)) {
       if (json[at] == first) {
         for (byte[] name : names) {
           if (hasAt(json, at, name)) {
@@ -127,6 +133,31 @@ public final class JsonScanner {
       }
     }
     return false;
+  }
+
+  /**
+   * Returns the index of the next wanted byte or backslash, or the length. Every payload is
+   * searched, so this tests eight bytes at a time.
+   */
+  private static int find(byte[] json, int from, byte wanted) {
+    int at = from;
+    for (; at <= json.length - Long.BYTES; at += Long.BYTES) {
+      long word = (long) WORDS.get(json, at);
+      long matches = matchesIn(word, wanted) | matchesIn(word, '\\');
+      if (matches != 0) {
+        return at + Long.numberOfTrailingZeros(matches) / Byte.SIZE;
+      }
+    }
+    while (at < json.length && json[at] != wanted && json[at] != '\\') {
+      at++;
+    }
+    return at;
+  }
+
+  /** Returns 0 if the word lacks the character. Otherwise the lowest bit is in its first match. */
+  private static long matchesIn(long word, int ascii) {
+    long differences = word ^ (EACH_BYTE * ascii);
+    return (differences - EACH_BYTE) & ~differences & (EACH_BYTE * 0x80);
   }
 
   private static boolean isAsciiEscape(byte[] json, int at) {

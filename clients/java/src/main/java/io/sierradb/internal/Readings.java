@@ -110,7 +110,7 @@ public final class Readings {
 
   /** Refuses to give values to a caller of a codec, unless the library counts what it does. */
   public void refuseOutsideCount(String what) {
-    if (!isCounting() && noted.stream().anyMatch(Reading::hasValue)) {
+    if (!noted.isEmpty() && !isCounting() && noted.stream().anyMatch(Reading::hasValue)) {
       throw new Refusal(
           what
               + " has a personal value, which a codec gives only to a client: append the event, or"

@@ -263,11 +263,11 @@ public final class JsonCodec<E> implements Codec<E> {
 
   /** Each of the forms must become a Personal, unless the class drops its field. */
   private E read(String type, Class<? extends E> kind, byte[] bytes, int forms) {
-    var fields = new ArrayList<Personal<?>>();
+    List<Personal<?>> fields = forms == 0 ? null : new ArrayList<>();
     // This gives null if the JSON has a name that the class doesn't know.
     E known = PersonalJson.collecting(fields, () -> json.readIfKnown(bytes, kind));
     E event = known != null ? known : PersonalJson.collecting(fields, () -> json.read(bytes, kind));
-    if (fields.size() < forms) {
+    if (fields != null && fields.size() < forms) {
       PersonalJson.checkTyped(type, json.readPlain(bytes), PersonalJson.review(json, event));
     }
     if (known == null) {

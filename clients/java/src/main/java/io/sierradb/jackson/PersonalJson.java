@@ -79,8 +79,11 @@ final class PersonalJson {
     return json.readPlain(IN_REVIEW.with(true, () -> json.write(event)));
   }
 
-  /** Reads JSON, and adds each Personal that the mapper makes to the list. */
+  /** Reads JSON, and adds each Personal that the mapper makes to the list, unless that is null. */
   static <T> T collecting(List<Personal<?>> decoded, Supplier<T> read) {
+    if (decoded == null) {
+      return read.get();
+    }
     decoded.clear();
     return DECODED.with(decoded, read::get);
   }
