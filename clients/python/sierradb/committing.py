@@ -88,7 +88,8 @@ class Commit:
 
     def send(self, session: Session, deadline: float | None) -> Operation[tuple[Versions, bool]]:
         """Returns the versions, and whether the command is a repeat. Raises UnsupportedError if ECOMMIT is lacking."""
-        yield from self.prepare(session, deadline)
+        if self._options is None:
+            yield from self.prepare(session, deadline)
         encoded = self._options or [event.options() for event in self._sealed()]
         guards = self._guards()
         words: list[Word] = ["ECOMMIT", "REQUEST", self.key, *("COMPAT",) * self.is_callers_key]

@@ -9,7 +9,7 @@ from datetime import date, time, timedelta
 from decimal import Decimal
 from typing import Any
 
-from .personal import Personal, checking, peek
+from .personal import Personal, is_checking, peek
 
 # JSON has no such types, so a `dump` must choose their form.
 FORMATTED = date | time | timedelta | Decimal
@@ -46,13 +46,15 @@ def find_loss(given: Any, back: Any, path: str, to_plain: Callable[[Any], Any], 
     return path if is_other_class else None
 
 
-@checking()
 def is_equal(given: Any, back: Any) -> bool:
     """A comparison that has no answer counts as a difference. That of two NumPy arrays raises ValueError."""
+    token = is_checking.set(True)  # This runs for each new event, and `checking` takes several times as long.
     try:
         return bool(given == back)
     except (TypeError, ValueError):
         return False
+    finally:
+        is_checking.reset(token)
 
 
 def parts_of(value: Any, to_plain: Callable[[Any], Any]) -> Iterator[tuple[str, Any]]:

@@ -123,9 +123,15 @@ def personal_from_plain(kind: Any, plain: Any, renamings: list[str] | None) -> P
     return personal
 
 
+@functools.cache
+def names_of(kind: type) -> tuple[str, ...]:
+    """Returns the fields that a dataclass's constructor takes."""
+    return tuple(field.name for field in dataclasses.fields(kind) if field.init)
+
+
 def dataclass_from_plain(kind: type, plain: Any, renamings: list[str] | None) -> Any:
     """Builds a dataclass from its JSON object. An error gets a note that names the field."""
-    names, values = [field.name for field in dataclasses.fields(kind) if field.init], {}
+    names, values = names_of(kind), {}
     for name in names:
         if name in plain:
             try:

@@ -90,7 +90,7 @@ class Cursor:
             reply = yield from self._ask(session, ("ESCAN", *words), source)
             events = list(map(Event, reply[b"events"], repeat(source)))
             self.last = events[-1].version if events else self.last
-        if self._opens:
+        if self._opens and session.secrets is not None:
             yield from open_events(session, events, deadline=self._deadline)
         self.left = None if self.left is None else self.left - len(events)
         self.has_more = bool(reply[b"has_more"]) and self.left != 0
