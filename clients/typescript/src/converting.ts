@@ -103,7 +103,7 @@ export class Converter {
     const count: Count = { readings: [] };
     const content = this.#counted(event, count, () => (codec ? encodeBy(codec, event) : this.#encodeWithout(event)));
     content.forms = formsIn(content.bytes, count);
-    refuseMissingIds(count);
+    if (content.forms || count.unwrapped) refuseMissingIds(count);
     if (codec && this.#checks) this.#checkReadBack(codec, event, content, count);
     content.unwrapped = count.unwrapped;
     if (count.unwrapped) this.warnOnce(`the downcast of ${event.type} stores personal values plain, as it declares`);
@@ -133,6 +133,7 @@ export class Converter {
 
   /** Merges and serializes the metadata, with the schema version. The event's own entries win over added ones. */
   metadataOf(event: NewEvent, content: Content, added?: Metadata): string | Buffer {
+    if (!added && !event.metadata && !content.forms && (content.version ?? 1) === 1) return "";
     const count: Count = { readings: [] };
     const bytes = this.#counted(event, count, () => this.#merge(event, content, added));
     if (count.readings.length || scan(bytes)) {

@@ -34,7 +34,11 @@ export function markOf(bytes: Buffer): Mark | undefined {
  */
 export function stringify(data: unknown): { json?: string; isPersonal?: boolean } {
   const json = JSON.stringify(data) as string | undefined;
-  if (!json?.includes('$personal":')) return { json };
+  // The search for a single character rules most texts out, and is the fastest.
+  return json?.includes("$") && json.includes('$personal":') ? stringifyWithForms(data) : { json };
+}
+
+function stringifyWithForms(data: unknown): { json?: string; isPersonal: boolean } {
   const forms = new Set<object>();
   function replace(this: object, name: string, value: unknown): unknown {
     if (name === "$personal" && !forms.has(this)) throw strayName();

@@ -58,7 +58,7 @@ export class Loader {
   /** The keys of personal fields are fetched for each try, also those of the rows that it reuses. */
   async load(source: Source, after?: bigint): Promise<Loaded> {
     const loaded = await this.#loadRows(source, after);
-    await this.session.keyring.fetchFor(loaded.rows, this.limits);
+    if (this.session.keyring.hasSecret) await this.session.keyring.fetchFor(loaded.rows, this.limits);
     return loaded;
   }
 
