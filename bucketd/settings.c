@@ -57,7 +57,7 @@ void settings_of_bucket(const struct config *c, const struct child_args *args, u
         .election_timeout_ns = c->replication.election_timeout_ms * NS_PER_MS,
         .stale_after_ns = c->replication.stale_after_ms * NS_PER_MS,
         .uncommitted_bytes_max = c->replication.uncommitted_bytes,
-        .scrub_bytes_per_s = c->segment.scrub_bytes_per_s / sharers,
+        .scrub_bytes_per_s = (c->segment.scrub_bytes_per_s + sharers - 1) / sharers,
         .balance_leaders = c->cluster.balance_leaders,
     };
     ret_config->replica_count = placement_replicas(ret_config->bucket, c->node.count,

@@ -125,10 +125,12 @@ void staged_tell_step(struct cluster *cluster, bool is_near)
     for (uint32_t child = 0; child < children; child++)
         copying += split->staged[child].divides && split->staged[child].stage < STAGE_NEAR;
     const uint64_t limit = cluster->config.config->cluster.copy_bytes_per_s;
+    /* The share is rounded up, since 0 means that there is no limit. */
+    const uint64_t sharers = max_u64(copying, 1);
     const struct msg_split_step step = {.step = split->step,
                                         .plan = split->stored.plan.number,
                                         .is_near = is_near,
-                                        .bytes_per_s = (limit + copying) / max_u64(copying, 1)};
+                                        .bytes_per_s = (limit + sharers - 1) / sharers};
     for (uint32_t child = 0; child < children; child++) {
         struct staged *staged = &split->staged[child];
         const struct msg_split_step *told = &staged->told;

@@ -99,3 +99,13 @@ def test_the_split_ends(start, tmp_path, kind):
                 assert command.wait(DEADLINE_S) == 0
             finally:
                 command.kill()
+
+
+def test_a_split_without_a_rate_limit_ends(start):
+    """Each new bucket's copy takes several steps."""
+    node = start({"bucket.count": 1, "segment.compression": False, "cluster.copy_bytes_per_s": 0})
+    with node.client() as client:
+        client.pipeline([add(person(i)) for i in range(4 * PEOPLE)])
+    node.cli("cluster", "buckets", "4", "-d", node.dir, timeout=DEADLINE_S)
+    with node.client() as client:
+        assert client.ok("XLEN", person(1)) == 4
