@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
+#include "common/clock.h"
 #include "common/priority.h"
 
 static void run(void *ctx);
@@ -43,6 +44,13 @@ void background_release(struct background *background)
     close(background->ended);
 }
 
+void background_work(struct job *job, struct disk *disk)
+{
+    const uint64_t used_ns = clock_used_ns(CLOCK_THREAD_CPUTIME_ID);
+    job->work(job, disk);
+    job->cpu_ns = clock_used_ns(CLOCK_THREAD_CPUTIME_ID) - used_ns;
+}
+
 static void run(void *ctx)
 {
     struct background *background = ctx;
@@ -51,7 +59,7 @@ static void run(void *ctx)
         uv_sem_wait(&background->started);
         if (background->job == NULL)
             return;
-        background->job->work(background->job, background->disk);
+        background_work(background->job, background->disk);
         atomic_store(&background->has_worked, true);
         ASSERT(eventfd_write(background->ended, 1) == 0);
     }

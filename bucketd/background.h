@@ -2,7 +2,7 @@
  * disk. It wakes the event loop through an eventfd. With uv_async_send, the loop would spin
  * whenever this thread is preempted inside that call.
  *
- * Call all functions in the event loop's thread. */
+ * Call all functions but background_work in the event loop's thread. */
 #pragma once
 
 #include <stdatomic.h>
@@ -26,3 +26,5 @@ void background_start(struct background *background, uv_loop_t *loop, struct dis
                       struct job *job);
 /* No job may be running. The loop must run once more before the memory is freed. */
 void background_release(struct background *background);
+/* Does a job's `work` in the calling thread, and notes its CPU time. */
+void background_work(struct job *job, struct disk *disk);

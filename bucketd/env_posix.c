@@ -29,6 +29,12 @@ static uint64_t posix_now_ns(struct env *env)
     return uv_hrtime();
 }
 
+static uint64_t posix_cpu_ns(struct env *env)
+{
+    (void)env;
+    return clock_used_ns(CLOCK_THREAD_CPUTIME_ID);
+}
+
 static uint64_t posix_clock_ms(struct env *env)
 {
     (void)env;
@@ -97,7 +103,7 @@ static void start_waiting(struct env_posix *env, struct env_lane *lane)
 static void run_job(uv_work_t *work)
 {
     struct pool_job *pool_job = work->data;
-    pool_job->job->work(pool_job->job, env_job_disk(&pool_job->env->env, pool_job->job));
+    background_work(pool_job->job, env_job_disk(&pool_job->env->env, pool_job->job));
 }
 
 static void job_ran(uv_work_t *work, int status)
@@ -171,6 +177,7 @@ static void posix_fatal(struct env *env, enum err err, const char *what)
 
 static const struct env_ops posix_ops = {
     .now_ns = posix_now_ns,
+    .cpu_ns = posix_cpu_ns,
     .clock_ms = posix_clock_ms,
     .random = posix_random,
     .submit = posix_submit,

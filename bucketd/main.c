@@ -51,7 +51,7 @@ struct daemon {
     struct bucket_link *netd; /* the one that is up; NULL: none */
     bool replicated;          /* other nodes may have replicas of this bucket */
     bool log_begun;           /* the supervisor knows */
-    bool is_merging;          /* as the supervisor was told last */
+    struct msg_working told;  /* to the supervisor */
     struct relay relay;
     struct shelf shelf;
     bool has_shelf;
@@ -184,10 +184,10 @@ static void on_shelf_limit(void *ctx, uint64_t bytes)
         shelf_set_limit(&d->shelf, bytes);
 }
 
-static void on_merge_share(void *ctx, const struct msg_merge_share *share)
+static void on_shares(void *ctx, const struct msg_shares *shares)
 {
     struct daemon *d = ctx;
-    bucket_set_merge_share(d->bucket, share);
+    bucket_set_shares(d->bucket, shares);
 }
 
 static void on_format_raised(void *ctx, uint64_t format)
@@ -268,7 +268,7 @@ int main(int argc, char **argv)
                                         .on_stats = on_stats,
                                         .on_damage_found = on_damage_found,
                                         .on_shelf_limit = on_shelf_limit,
-                                        .on_merge_share = on_merge_share,
+                                        .on_shares = on_shares,
                                         .on_format_raised = on_format_raised};
     if (d->args.attached.len > 0)
         enter_stage(d);
@@ -403,10 +403,8 @@ static void end_turn(void *ctx)
         watch_begin_check(&d->watch);
     if (!d->log_begun)
         tell_log_begun(d);
-    if (!d->stopping && d->is_merging != bucket_is_merging(d->bucket)) {
-        d->is_merging = !d->is_merging;
-        msg_pack_merging(child_outbox(d->child), &(struct msg_merging){.is_active = d->is_merging});
-    }
+    if (!d->stopping && bucket_update_working(d->bucket, &d->told))
+        msg_pack_working(child_outbox(d->child), &d->told);
     if (bucket_is_released(d->bucket)) {
         child_released(d->child);
     } else if (d->stopping && bucket_idle(d->bucket) && all_sent(d)) {

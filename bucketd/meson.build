@@ -2,7 +2,7 @@
 bucket_core_sources = [
   'core/bucket.c', 'core/deleting.c', 'core/repairs.c', 'core/replica.c', 'core/stats.c',
   'core/division.c', 'core/splitting.c', 'core/dispatch.c', 'core/env.c', 'core/merging.c',
-  'core/merge_budget.c', 'core/stalls.c', 'core/timed_disk.c',
+  'core/shares.c', 'core/stalls.c', 'core/timed_disk.c',
   'core/inventory.c', 'core/turn.c',
   'core/derived/derived.c',
   'core/deletion/deletions.c', 'core/deletion/erasures.c', 'core/deletion/erased.c', 'core/deletion/last_erasures.c',

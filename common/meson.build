@@ -1,6 +1,6 @@
 common_lib = static_library('common',
-  'address.c', 'archive_url.c', 'buf.c', 'config.c', 'config_archive.c', 'config_file.c', 'config_finish.c',
-  'config_secrets.c', 'secret_file.c',
+  'address.c', 'archive_url.c', 'budget.c', 'buf.c', 'config.c', 'config_archive.c', 'config_file.c',
+  'config_finish.c', 'config_secrets.c', 'secret_file.c',
   'config_toml.c', 'config_value.c', 'crc32c.c', 'err.c', 'event_tags.c', 'generation.c', 'glob.c', 'heap.c', 'merge.c',
   'hash_index.c', 'json_quote.c', 'log.c', 'name_hash.c', 'name_set.c', 'opener.c',
   'operator_key.c', 'placement.c', 'priority.c', 'retention.c',

@@ -323,8 +323,8 @@ static void on_message(void *ctx, struct link *link, const struct msg *msg)
         callbacks->on_damage_found(callbacks->ctx, msg->u.damage_found.segment);
     else if (msg->tag == TAG_shelf_limit && callbacks->on_shelf_limit != NULL)
         callbacks->on_shelf_limit(callbacks->ctx, msg->u.shelf_limit.bytes);
-    else if (msg->tag == TAG_merge_share && callbacks->on_merge_share != NULL)
-        callbacks->on_merge_share(callbacks->ctx, &msg->u.merge_share);
+    else if (msg->tag == TAG_shares && callbacks->on_shares != NULL)
+        callbacks->on_shares(callbacks->ctx, &msg->u.shares);
     else if (msg->tag == TAG_report_req && callbacks->on_report != NULL)
         on_report_req(child, &msg->u.report_req);
     else if (msg->tag == TAG_stop)

@@ -32,7 +32,7 @@ struct child_callbacks {
     /* bucketd; may be NULL */
     void (*on_damage_found)(void *ctx, uint64_t segment);
     void (*on_shelf_limit)(void *ctx, uint64_t bytes);
-    void (*on_merge_share)(void *ctx, const struct msg_merge_share *share);
+    void (*on_shares)(void *ctx, const struct msg_shares *shares);
     /* Fills in all but req_id; views must live until the next call. */
     void (*on_report)(void *ctx, struct msg_report_reply *ret_report);
     /* Finish what is in flight, then child_bye. */

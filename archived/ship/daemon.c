@@ -174,6 +174,7 @@ static void carry_out(struct daemon *daemon, enum cycle_action action)
             peer_reader_on_reply(daemon->peer_reader, &answer.u.archive_reply);
         tell_recorder(daemon, answer.u.archive_reply.members);
         lookout_on_reply(daemon->lookout, &answer.u.archive_reply);
+        workers_set_share(daemon->workers, answer.u.archive_reply.cpu_ppm);
         turn_lookout(daemon);
         cycles_on_points(lock_cycles(daemon), &answer.u.archive_reply, now_ms());
         break;

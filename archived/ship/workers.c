@@ -1,6 +1,7 @@
 /* Each worker takes a task from the dispatch, reads the bucket's mailbox, carries out one step of
  * its plan, and files a report. If the report has changed, it wakes the main thread through
- * wake_fd. The threads never end, and share one rate limit for reading logs, archive.bytes_per_s.
+ * wake_fd. The threads never end, and share one rate limit for reading logs, archive.bytes_per_s,
+ * and one share of the node's budget.
  *
  * One lock guards the dispatch, and one each bucket. A thread that needs both takes the bucket's
  * first. */
@@ -9,10 +10,15 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "common/budget.h"
 #include "common/clock.h"
 
 #define KEEP_BYTES (1U << 20) /* the buffer that a worker keeps between objects */
-#define US_PER_S   1000000U
+#define NS_PER_S   1000000000U
+/* Reading is a degree behind (common/budget.h) for each such time that it goes on without a gap. So
+ * the budget delays the recovery point by a second or two at most. */
+#define BEHIND_NS (NS_PER_S / 4)
+#define GAP_NS    (NS_PER_S / 2)
 
 struct guarded_bucket {
     pthread_mutex_t lock;
@@ -27,7 +33,10 @@ struct workers {
     pthread_mutex_t lock;
     pthread_cond_t changed;
     struct dispatch dispatch;
-    uint64_t read_at_us; /* the rate limit allows the next bytes then */
+    struct budget budget;
+    uint64_t read_at_ns;  /* The rate limit and the budget allow the next bytes then. */
+    uint64_t reading_ns;  /* when the last gap in reading ended */
+    uint64_t paid_cpu_ns; /* the process's CPU time at the last read */
     struct guarded_bucket buckets[];
 };
 
@@ -76,6 +85,13 @@ void workers_unlock(struct workers *workers)
         if (workers->dispatch.buckets[i].has_news)
             pthread_cond_signal(&workers->changed);
     }
+    pthread_mutex_unlock(&workers->lock);
+}
+
+void workers_set_share(struct workers *workers, uint64_t cpu_ppm)
+{
+    pthread_mutex_lock(&workers->lock);
+    workers->budget.share_ppm = cpu_ppm;
     pthread_mutex_unlock(&workers->lock);
 }
 
@@ -157,20 +173,30 @@ static void run_task(struct workers *workers, const struct dispatch_task *task,
     pthread_mutex_unlock(&bucket->lock);
 }
 
-/* Applies the rate limit: sleeps until all earlier reads are paid for, and books these bytes. */
+/* Sleeps until all earlier reads are paid for. It books these bytes, and all CPU time that the
+ * process has used since the last read. */
 static void on_read(void *ctx, uint64_t bytes)
 {
     struct workers *workers = ctx;
-    const uint64_t now_us = clock_monotonic_ms() * 1000;
+    const uint64_t rate = workers->env.config->archive.bytes_per_s;
+    const uint64_t now_ns = clock_monotonic_ms() * NS_PER_MS;
     pthread_mutex_lock(&workers->lock);
-    const uint64_t at_us = max_u64(workers->read_at_us, now_us);
-    workers->read_at_us = at_us + (bytes * US_PER_S / workers->env.config->archive.bytes_per_s);
+    const uint64_t at_ns = max_u64(workers->read_at_ns, now_ns);
+    const uint64_t cpu_ns = clock_used_ns(CLOCK_PROCESS_CPUTIME_ID);
+    if (now_ns > workers->read_at_ns + GAP_NS)
+        workers->reading_ns = now_ns;
+    const struct budget_step step = {.kind = BACKGROUND_ARCHIVE,
+                                     .began_ns = at_ns,
+                                     .cpu_ns = cpu_ns - workers->paid_cpu_ns,
+                                     .own_due_ns = at_ns + (bytes * NS_PER_S / rate),
+                                     .behind = (at_ns - workers->reading_ns) / BEHIND_NS};
+    workers->read_at_ns = budget_charge(&workers->budget, step);
+    workers->paid_cpu_ns = cpu_ns;
     pthread_mutex_unlock(&workers->lock);
-    const uint64_t wait_us = at_us - now_us;
-    if (wait_us >= 1000)
-        nanosleep(
-            &(struct timespec){(time_t)(wait_us / US_PER_S), (long)(wait_us % US_PER_S) * 1000},
-            NULL);
+    const uint64_t wait_ns = at_ns - now_ns;
+    if (wait_ns >= NS_PER_MS)
+        nanosleep(&(struct timespec){(time_t)(wait_ns / NS_PER_S), (long)(wait_ns % NS_PER_S)},
+                  NULL);
 }
 
 static bool leads(void *ctx, uint32_t bucket, uint64_t term)

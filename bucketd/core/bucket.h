@@ -163,9 +163,10 @@ void bucket_allow_deletions(struct bucket *bucket);
 
 /* The data's format allows other runs from now on. */
 void bucket_set_run_content(struct bucket *bucket, enum run_content content);
-/* While a bucket merges, the supervisor grants it a share of the node's budget (merges/pace.h). */
-bool bucket_is_merging(const struct bucket *bucket);
-void bucket_set_merge_share(struct bucket *bucket, const struct msg_merge_share *share);
+/* Updates the report of the bucket's background work, and returns true if that has changed. The
+ * supervisor replies with its shares of the node's budgets (merges/pace.h, common/budget.h). */
+bool bucket_update_working(const struct bucket *bucket, struct msg_working *working);
+void bucket_set_shares(struct bucket *bucket, const struct msg_shares *shares);
 enum merge_lag bucket_merge_lag(const struct bucket *bucket);
 /* Tells whether the process waits long for a CPU (raft_on_cpu). */
 void bucket_on_cpu(struct bucket *bucket, bool is_short);

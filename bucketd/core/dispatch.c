@@ -20,6 +20,7 @@ void bucket_on_message(struct bucket *bucket, uint32_t link, const struct msg *m
         return;
     switch ((int)msg->tag) {
     case TAG_append_req:
+        budget_note_appends(&bucket->env->core.budget);
         append_on_request(&bucket->appends, link, msg);
         break;
     case TAG_close_req:

@@ -8,6 +8,7 @@
 #include <sys/queue.h>
 
 #include "bucketd/core/retry.h"
+#include "common/budget.h"
 #include "common/err.h"
 #include "common/limits.h"
 #include "common/log.h"
@@ -138,6 +139,8 @@ struct job {
     void (*resume)(struct job *);
     struct retry retry;
 
+    uint64_t cpu_ns; /* what its last `work` has taken; the environment may leave it 0 */
+
     /* From submit to done: */
     uint64_t awaited_ns;    /* since when the log can't go on without it; 0: it can */
     struct job *next;       /* the environment's */
@@ -170,6 +173,7 @@ struct env_core {
     struct cluster_time {
         uint64_t time_ms, at_ns;
     } cluster_time;
+    struct budget budget;
     /* Asked before a request fails for corrupt data. True: another replica will take over. May be
      * NULL. */
     bool (*on_corrupt)(void *ctx);
@@ -192,6 +196,8 @@ uint64_t env_time_ms(struct env *env);
 struct env_ops {
     /* Monotonic time in nanoseconds; drives timers only. Jobs may ask for it, too. */
     uint64_t (*now_ns)(struct env *);
+    /* The calling thread's CPU time. May be NULL: then work costs the budget nothing. */
+    uint64_t (*cpu_ns)(struct env *);
     /* The clock, in milliseconds since the epoch. It may jump. */
     uint64_t (*clock_ms)(struct env *);
     void (*random)(struct env *, void *to, size_t len);
@@ -207,6 +213,11 @@ struct env_ops {
      * is on the disk now (ERR_OK): end the process; nothing more is sent. */
     void (*fatal)(struct env *, enum err, const char *what);
 };
+
+static inline uint64_t env_cpu_ns(struct env *env)
+{
+    return env->ops->cpu_ns != NULL ? env->ops->cpu_ns(env) : 0;
+}
 
 /* A bucket begins to run here. `reached` (proto/messages.def) must last until env_detach. */
 void env_attach(struct env *env, const uint64_t *reached);

@@ -1,18 +1,25 @@
-/* Connects a bucket's background merges with the supervisor, which divides the node's I/O budget
- * for merges among the buckets that are merging, and tells each its share. The bucket reports its
- * lag: the most urgent class of merges that has fallen behind (merges/pace.h), or MERGE_LAG_ROOM if
- * one has while the merges of runs wait for disk space. */
+/* Connects a bucket's background work with the supervisor, which divides the node's I/O for merges
+ * and its budget of CPU time among the buckets that need them. The bucket also reports its lag: the
+ * most urgent class of merges that has fallen behind (merges/pace.h), or MERGE_LAG_ROOM if one has
+ * while the merges of runs wait for disk space. */
 #include "bucketd/core/bucket_internal.h"
 
-bool bucket_is_merging(const struct bucket *bucket)
+bool bucket_update_working(const struct bucket *bucket, struct msg_working *working)
 {
-    return merge_pace_is_active(&bucket->merge_pace);
+    const struct budget *budget = &bucket->env->core.budget;
+    const struct msg_working was = *working;
+    *working = (struct msg_working){.is_merging = merge_pace_is_active(&bucket->merge_pace),
+                                    .workers = budget_workers(budget),
+                                    .has_appends = budget_has_appends(budget)};
+    return working->is_merging != was.is_merging || working->workers != was.workers ||
+           working->has_appends != was.has_appends;
 }
 
-void bucket_set_merge_share(struct bucket *bucket, const struct msg_merge_share *share)
+void bucket_set_shares(struct bucket *bucket, const struct msg_shares *shares)
 {
     merge_pace_set_share(&bucket->merge_pace,
-                         (struct merge_share){share->bytes_per_s, share->is_limit});
+                         (struct merge_share){shares->bytes_per_s, shares->is_limit});
+    bucket->env->core.budget.share_ppm = shares->cpu_ppm;
 }
 
 enum merge_lag bucket_merge_lag(const struct bucket *bucket)

@@ -152,7 +152,7 @@ static uint64_t do_upkeep(struct bucket *bucket)
         next = min_u64(next, groups_turn(&bucket->consumers));
     if (timers_are_set(&bucket->timers))
         next = min_u64(next, timers_fire(&bucket->timers, now_of(bucket)));
-    return next;
+    return min_u64(next, budget_turn(&bucket->env->core.budget, now));
 }
 
 static uint64_t flush_log(struct bucket *bucket)

@@ -222,7 +222,8 @@ void archive_answer(const struct node *node, uint64_t req_id, struct buf *answer
                                             .peer_checks =
                                                 buf_span(&node->archive_health.peer_checks),
                                             .members = buf_span(&members),
-                                            .ended_plan = ended_plan};
+                                            .ended_plan = ended_plan,
+                                            .cpu_ppm = shares_of(node).cpu_ppm};
     msg_pack_archive_reply(answer, &reply);
     buf_release(&points);
     buf_release(&members);

@@ -63,6 +63,7 @@ void archive_next_answer(struct node *node, const struct msg_archive_req *reques
     }
     msg_pack_archive_reply(answer,
                            &(struct msg_archive_reply){.generation = request->next_generation,
+                                                       .cpu_ppm = shares_of(node).cpu_ppm,
                                                        .format = node->meta->format,
                                                        .points = buf_span(&points)});
     buf_release(&points);

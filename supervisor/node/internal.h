@@ -44,7 +44,7 @@ struct node_child {
     bool link_up;
     bool alone;      /* its process was started as a bucket's only copy, without a list of nodes */
     bool comes;      /* a new copy that isn't up to date yet: the node is ready without it */
-    bool is_merging; /* It has a share of runs.bytes_per_s. */
+    struct msg_working working; /* its last report */
     char link_path[IPC_PATH_LEN_MAX + 1];
     struct child_stats stats;
     uint64_t archived_ms;    /* its entries up to then are in the archive; 0: it doesn't lead */
@@ -358,6 +358,11 @@ void split_fill_spec(const struct node *node, uint32_t child, struct process_spe
 void split_print_stats(const struct node *node, struct buf *out);
 /* Follows grow_turn, which saves meta.json. Returns when it wants to be called next. */
 uint64_t split_turn(struct node *node, uint64_t now_ms);
+
+/* --- shares.c --- */
+struct msg_shares shares_of(const struct node *node);
+/* Notes a bucket's report, and tells the new shares to those that work. */
+void shares_on_working(struct node_child *child, struct msg_working working);
 
 /* --- grow.c --- */
 /* Writes the buckets that the node starts with, and returns how many. */

@@ -359,26 +359,6 @@ static void tell_shelf_limit(const struct node_child *child)
                              &(struct msg_shelf_limit){.bytes = shelves->limit_bytes});
 }
 
-/* The buckets that merge share the node's budget evenly. It is a limit only if somebody set it. */
-static void set_merging(struct node_child *child, bool is_merging)
-{
-    const struct node *node = child->node;
-    const struct node_child *end = node->children + node->supervisor.end;
-    unsigned count = 0;
-    if (child->is_merging == is_merging)
-        return;
-    child->is_merging = is_merging;
-    for (const struct node_child *at = node->children; at < end; at++)
-        count += at->is_merging;
-    const struct msg_merge_share share = {
-        .bytes_per_s = node->config->runs.bytes_per_s / max_u64(count, 1),
-        .is_limit = config_where_of(node->config, "runs", "bytes_per_s") != NULL};
-    for (const struct node_child *at = node->children; at < end; at++) {
-        if (at->is_merging && at->link_up)
-            msg_pack_merge_share(link_outbox(at->link), &share);
-    }
-}
-
 static void on_link_up(void *ctx, struct link *link)
 {
     (void)link;
@@ -438,8 +418,8 @@ static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
         archive_stop_on_wanted(child->node, msg->u.cut_wanted.position);
     else if (msg->tag == TAG_split_plan && child->number == 0)
         split_on_plan(child->node, &msg->u.split_plan);
-    else if (msg->tag == TAG_merging && child->number > 0)
-        set_merging(child, msg->u.merging.is_active);
+    else if (msg->tag == TAG_working && child->number > 0)
+        shares_on_working(child, msg->u.working);
     else if (msg->tag == TAG_log_begun)
         (c->kind == CHILD_STAGED ? meta_add_staged_log : meta_add_log)(child->node->meta, c->index);
     else if (msg->tag == TAG_log_replaced && child->number > 0)
@@ -487,7 +467,7 @@ static void on_child_exit(void *ctx, const char *how, bool again)
     }
     child->process = NULL;
     drop_link(child);
-    set_merging(child, false);
+    shares_on_working(child, (struct msg_working){0});
     report_forget(child);
     if (c->kind == CHILD_BUCKETD && c->released)
         grow_on_released(node, c->index);

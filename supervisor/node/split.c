@@ -33,6 +33,9 @@
 #define RETRY_MS 2000U
 /* After a switch, readiness overlooks starting processes for at most this time. */
 #define SWITCH_MS_MAX 30000U
+/* A new log begins by writing megabytes of zeros. While clients append, the staged replicas start
+ * this far apart, so that those writes don't queue up ahead of the clients' syncs. */
+#define STAGGER_MS 120U
 
 static void try_switch(struct node *node, uint64_t now_ms);
 static void end_switch_if_due(struct node *node, uint64_t now_ms);
@@ -353,8 +356,9 @@ static void start_replicas(struct node *node)
     const struct msg_split_plan *plan = &node->meta->split.plan;
     const unsigned count = split_own_children(plan, node->meta->node_index, children);
     log_info(&node->log, "split.copying", "buckets=%lu replicas_here=%u", plan->children, count);
+    const uint64_t pause_ms = shares_of(node).cpu_ppm != 0 ? STAGGER_MS : 0;
     for (unsigned i = 0; i < count; i++)
-        supervisor_stage(&node->supervisor, children[i], node_now_ms());
+        supervisor_stage(&node->supervisor, children[i], node_now_ms(), i * pause_ms);
     watch_replicas(node); /* A process would soon replace a lost log by an empty one. */
 }
 

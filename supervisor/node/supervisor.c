@@ -317,7 +317,7 @@ static void release(struct supervised *c)
     c->state = c->running ? CHILD_STOPPING : CHILD_RELEASED;
 }
 
-void supervisor_stage(struct supervisor *s, uint32_t index, uint64_t now_ms)
+void supervisor_stage(struct supervisor *s, uint32_t index, uint64_t now_ms, uint64_t delay_ms)
 {
     const unsigned child = 1 + s->bucket_count + index;
     ASSERT(child >= s->count && child < supervisor_capacity(s->bucket_count));
@@ -329,7 +329,9 @@ void supervisor_stage(struct supervisor *s, uint32_t index, uint64_t now_ms)
     }
     ASSERT(s->children[child].state == CHILD_RELEASED);
     s->children[child] = new_child(CHILD_STAGED, index);
-    start_child(s, &s->children[child], now_ms);
+    s->children[child].start_ms = now_ms + delay_ms;
+    if (delay_ms == 0)
+        start_child(s, &s->children[child], now_ms);
 }
 
 void supervisor_unstage(struct supervisor *s)

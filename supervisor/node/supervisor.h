@@ -163,8 +163,8 @@ void supervisor_on_exit(struct supervisor *s, unsigned child, const char *how, b
 void supervisor_restart(struct supervisor *s, unsigned child, uint64_t now_ms);
 /* Runs this bucket from now on. Returns its child; 0: it runs already, or the node stops. */
 unsigned supervisor_hold(struct supervisor *s, uint32_t bucket, uint64_t now_ms);
-/* Runs a staged replica of this child of the split from now on, unless the node stops. */
-void supervisor_stage(struct supervisor *s, uint32_t index, uint64_t now_ms);
+/* Runs a staged replica of this child of the split after the delay, unless the node stops. */
+void supervisor_stage(struct supervisor *s, uint32_t index, uint64_t now_ms, uint64_t delay_ms);
 /* Kills all staged replicas, and starts none of them again. */
 void supervisor_unstage(struct supervisor *s);
 /* A staged replica is wanted, or its process hasn't ended yet. */

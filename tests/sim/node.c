@@ -9,6 +9,9 @@
 
 /* About so many turns pass until a bucket is told anew whether CPU is short. */
 #define CPU_TOLD_TURNS 200U
+/* A step of background work costs up to this, and shares the budget with up to so many others. */
+#define STEP_CPU_NS_MAX (2 * BUDGET_STEP_NS)
+#define WORKERS_MAX     32U
 
 /* A job from its submission to its end. */
 struct fiber_job {
@@ -34,6 +37,7 @@ static void wake_at(struct node *node, uint64_t local_ns);
 static bool is_paused(struct node *node, void (*fn)(void *ctx, uint64_t arg), uint64_t arg);
 static void bury(struct node *node);
 static uint64_t env_now(struct env *env);
+static uint64_t env_cpu(struct env *env);
 static uint64_t env_clock_ms(struct env *env);
 static void env_random(struct env *env, void *to, size_t len);
 static void env_submit(struct env *env, struct job *job);
@@ -44,6 +48,7 @@ static void log_line(void *ctx, enum log_level level, const char *line);
 
 static const struct env_ops env_ops = {
     .now_ns = env_now,
+    .cpu_ns = env_cpu,
     .clock_ms = env_clock_ms,
     .random = env_random,
     .submit = env_submit,
@@ -146,6 +151,13 @@ void node_begin(struct node *node)
     node->in_turn = true;
     if (node->bucket != NULL && prng_below(&node->cpu_prng, CPU_TOLD_TURNS) == 0)
         bucket_on_cpu(node->bucket, prng_below(&node->cpu_prng, 2) == 0);
+    if (node->bucket != NULL && bucket_update_working(node->bucket, &node->working)) {
+        /* This stands for the supervisor, and for the work and appends of the node's others. */
+        const uint64_t others = prng_below(&node->cpu_prng, WORKERS_MAX);
+        const bool has_appends = node->working.has_appends || others % 2 == 1;
+        node->env.core.budget.share_ppm =
+            has_appends ? budget_divide(2, node->working.workers + others) : 0;
+    }
 }
 
 static void trace_message(struct node *node, const char *way, uint32_t number,
@@ -426,6 +438,7 @@ static void run_fiber(void *arg)
 {
     struct fiber_job *job = arg;
     job->job->work(job->job, env_job_disk(&job->node->env, job->job));
+    job->job->cpu_ns = prng_below(&job->node->cpu_prng, STEP_CPU_NS_MAX);
     job->worked = true;
 }
 
@@ -570,6 +583,12 @@ static uint64_t error_chance(const struct node *node, enum disk_op op)
 static uint64_t env_now(struct env *env)
 {
     return node_now(node_of(env));
+}
+
+static uint64_t env_cpu(struct env *env)
+{
+    struct node *node = node_of(env);
+    return node->cpu_ns += prng_below(&node->cpu_prng, STEP_CPU_NS_MAX);
 }
 
 static uint64_t env_clock_ms(struct env *env)

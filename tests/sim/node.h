@@ -62,7 +62,9 @@ struct node {
     struct trace *trace;
     struct prng prng;      /* faults and latencies */
     struct prng core_prng; /* what the core asks for */
-    struct prng cpu_prng;  /* when it is told that CPU is short */
+    struct prng cpu_prng;  /* when it is told that CPU is short, and what its work costs */
+    uint64_t cpu_ns;
+    struct msg_working working;
     struct sim_disk *disk;
     struct bucket_config config;
     struct bucket *bucket; /* NULL: not running */

@@ -58,6 +58,7 @@ unit_tests = [
   ['reminders', 'netd/reminders_test.c', [netd_core_lib]],
   ['line', 'netd/line_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['timers', 'common/timers_test.c', [common_lib]],
+  ['budget', 'common/budget_test.c', [common_lib]],
   ['mdns_packet', 'netd/mdns_packet_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['mdns_table', 'netd/mdns_table_test.c', [netd_core_lib, proto_lib, common_lib]],
   ['peer_frame', 'netd/peer_frame_test.c', [netd_core_lib, proto_lib, common_lib]],

@@ -464,7 +464,7 @@ enum err wal_publish(struct disk *disk, uint64_t segment)
 
 enum err wal_reader_open(struct wal_reader *reader, struct disk *disk, const char *path)
 {
-    *reader = (struct wal_reader){.disk = disk};
+    *reader = (struct wal_reader){.disk = disk, .ahead = WAL_READ_BYTES};
     enum err err = disk->ops->open(disk, path, OPEN_READ, &reader->file);
     if (err != ERR_OK)
         return err;
@@ -488,7 +488,7 @@ enum err wal_reader_get(struct wal_reader *reader, uint64_t offset, size_t len,
     if (offset > reader->size || len > reader->size - offset)
         return ERR_TRUNCATED;
     if (offset < reader->start || offset + len > reader->start + reader->window.len) {
-        size_t want = (size_t)min_u64(max_u64(len, WAL_READ_BYTES), reader->size - offset);
+        size_t want = (size_t)min_u64(max_u64(len, reader->ahead), reader->size - offset);
         size_t got = 0;
         buf_clear(&reader->window, WAL_BATCH_BYTES * 2);
         reader->start = offset;

@@ -274,8 +274,10 @@ static enum err front_read(struct walk *walk, struct wal_reader *reader, uint64_
     enum err err = wal_reader_open(reader, walk->disk, path);
     if (err != ERR_OK)
         return err == ERR_NOTFOUND ? ERR_CORRUPT : err;
+    reader->ahead = NEAR_BYTES;
     err = wal_front_read(reader, &salt, config != NULL ? &expected : NULL, ret_front, &next_seq,
                          &what);
+    reader->ahead = min_u64(max_u64(walk->read->bytes, NEAR_BYTES), WAL_READ_BYTES);
     free(next_seq);
     buf_release(&what);
     return err;

@@ -76,6 +76,7 @@ struct wal_reader {
     uint64_t size;
     struct buf window;
     uint64_t start; /* offset of the window's first byte */
+    uint64_t ahead; /* the least that is read at a time; at first WAL_READ_BYTES */
 };
 enum err wal_reader_open(struct wal_reader *reader, struct disk *disk, const char *path) MUST_CHECK;
 void wal_reader_close(struct wal_reader *reader);

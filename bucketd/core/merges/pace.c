@@ -60,6 +60,14 @@ uint64_t merge_pace_turn(struct merge_pace *pace, uint64_t now_ns, uint64_t log_
     return merge_pace_is_active(pace) ? min_u64(next_ns, pace->active_until_ns) : next_ns;
 }
 
+uint64_t merge_pace_backlog(const struct merge_pace *pace)
+{
+    uint64_t backlog = 0;
+    for (uint32_t i = 0; i < MERGE_CLASSES; i++)
+        backlog = max_u64(backlog, max_u64(pace->backlogs[i].uncovered, pace->backlogs[i].overdue));
+    return backlog;
+}
+
 void merge_pace_charge(struct merge_pace *pace, enum merge_class which, uint64_t began_ns,
                        uint64_t read_bytes)
 {
@@ -76,9 +84,7 @@ uint64_t merge_pace_rate(const struct merge_pace *pace, uint64_t now_ns)
         max_u64(pace->share.bytes_per_s / part, READ_PER_APPENDED_MAX * pace->append_bytes_per_s);
     if (pace->share.is_limit)
         ceiling = min_u64(ceiling, pace->share.bytes_per_s);
-    uint64_t backlog = 0;
-    for (uint32_t i = 0; i < MERGE_CLASSES; i++)
-        backlog = max_u64(backlog, max_u64(pace->backlogs[i].uncovered, pace->backlogs[i].overdue));
+    uint64_t backlog = merge_pace_backlog(pace);
     uint64_t rate = max_u64(pace->even_bytes_per_s / part, 1);
     for (; backlog > MERGE_BACKLOG_USUAL && rate < ceiling; backlog--)
         rate *= 2;

@@ -73,6 +73,9 @@ static inline void merge_pace_set_backlog(struct merge_pace *pace, enum merge_cl
     pace->backlogs[which] = backlog;
 }
 
+/* Returns the largest backlog of any class, in segments. */
+uint64_t merge_pace_backlog(const struct merge_pace *pace);
+
 /* Returns the time from which the next piece of this class may begin. */
 static inline uint64_t merge_pace_due_ns(const struct merge_pace *pace, enum merge_class which)
 {

@@ -1,5 +1,5 @@
-/* Starts the background jobs on one set of derived files. All but the sweep are rate-limited. Each
- * turn takes these steps:
+/* Starts the background jobs on one set of derived files. All but the sweep are rate-limited, and
+ * merges and checks also keep to the node's budget. Each turn takes these steps:
  *   1. It drops all files if the disk is nearly full.
  *   2. It lets the owner end merges and forget dropped files.
  *   3. If no job runs, it starts the most urgent one that is due.
@@ -27,6 +27,7 @@ static enum err try_start(struct scheduler *scheduler, const struct work_ops *wo
                           uint64_t now_ns);
 static void run(struct job *job, struct disk *disk);
 static void on_done(struct job *job);
+static uint64_t charge(struct scheduler *scheduler, enum background_kind kind, uint64_t due_ns);
 static void on_failure(struct scheduler *scheduler, const struct work_ops *work,
                        struct retry *retry);
 
@@ -149,7 +150,8 @@ static uint64_t start_merge(struct scheduler *scheduler, uint64_t now_ns)
 {
     const struct scheduler_config *config = &scheduler->config;
     struct retry *retry = &scheduler->merge_retry;
-    const uint64_t paced_ns = merge_pace_due_ns(config->pace, config->class);
+    const uint64_t paced_ns =
+        max_u64(merge_pace_due_ns(config->pace, config->class), scheduler->merge_ns);
     const uint64_t due_ns = max_u64(retry->due_ns, scheduler->hurries ? 0 : paced_ns);
     if (now_ns < due_ns)
         return due_ns;
@@ -208,9 +210,12 @@ static void on_done(struct job *job)
     if (work == &ops->erase) {
         scheduler->erase_ns = scheduler->began_ns + bytes * NS_PER_S / scheduler->erase_bytes_per_s;
     } else if (work == &ops->check) {
-        scheduler->check_ns = scheduler->began_ns + bytes * NS_PER_S / config->check_bytes_per_s;
+        const uint64_t due_ns = scheduler->began_ns + bytes * NS_PER_S / config->check_bytes_per_s;
+        scheduler->check_ns = charge(scheduler, BACKGROUND_SCRUB, due_ns);
     } else if (work == &ops->merge) {
         merge_pace_charge(config->pace, config->class, scheduler->began_ns, bytes);
+        scheduler->merge_ns =
+            charge(scheduler, BACKGROUND_MERGES, merge_pace_due_ns(config->pace, config->class));
         if (err != ERR_OK && err != ERR_AGAIN)
             on_failure(scheduler, work, &scheduler->merge_retry);
     } else if (err != ERR_OK) {
@@ -220,6 +225,19 @@ static void on_done(struct job *job)
         scheduler->has_made_room = true;
         retry_on_success(&scheduler->sweep_retry);
     }
+}
+
+/* Merges that have more than the usual backlog go by their own rate alone, which rises with it. */
+static uint64_t charge(struct scheduler *scheduler, enum background_kind kind, uint64_t due_ns)
+{
+    const bool is_urgent = kind == BACKGROUND_MERGES &&
+                           merge_pace_backlog(scheduler->config.pace) > MERGE_BACKLOG_USUAL;
+    return budget_charge(&scheduler->config.env->core.budget,
+                         (struct budget_step){.kind = kind,
+                                              .began_ns = scheduler->began_ns,
+                                              .cpu_ns = scheduler->job.cpu_ns,
+                                              .own_due_ns = due_ns,
+                                              .behind = is_urgent ? BUDGET_URGENT : 0});
 }
 
 static void on_failure(struct scheduler *scheduler, const struct work_ops *work,

@@ -73,6 +73,7 @@ struct scheduler {
     const struct work_ops *work; /* the kind of the running job, or NULL if none runs */
     enum err err;                /* the result of its `run` */
     uint64_t began_ns;
+    uint64_t merge_ns; /* The node's budget allows the next piece of a merge then. */
 
     bool is_erasing;
     uint64_t erase_bytes_per_s, erase_ns; /* The next batch waits until erase_ns. */

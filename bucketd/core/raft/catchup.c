@@ -5,7 +5,7 @@
  *
  * Replicas without a vote share a speed limit, so that a copy leaves disk and network to clients.
  * For that, they get all but their last stretch this way, also entries that are still in memory.
- */
+ * The copy also keeps to the node's budget, unless the bucket lacks a replica. */
 #include "bucketd/core/raft/internal.h"
 #include "bucketd/core/log/history.h"
 
@@ -17,6 +17,8 @@
 
 #define STRETCH_BYTES      (1u << 20)
 #define COMPRESS_BYTES_MIN 1024u
+/* The netds and the receiver spend more on a stretch than the leader does. */
+#define COPY_COST_TIMES 3u
 #define NS_PER_S           1000000000u
 
 /* A read for one peer. It is kept when it has ended, because the next one goes on where it stopped.
@@ -26,18 +28,26 @@ struct catchup {
     struct raft *raft;
     uint32_t node;
     bool running;
+    uint64_t began_ns;
+    struct chase chase;
     struct catchup *next;
 };
 
 static void on_read(struct job *job);
 static struct catchup *idle_catchup(struct raft *raft, uint32_t node);
-static void charge(struct raft *raft, const struct peer *peer, uint64_t bytes);
+static bool keeps_to_budget(const struct raft *raft, const struct peer *peer, uint64_t now);
+static void charge(struct catchup *catchup, const struct peer *peer, uint64_t cpu_ns);
 static bool still_holds(struct raft *raft, const struct history_read *read);
 static void send_stretch(struct raft *raft, struct peer *peer, const struct history_read *read);
 
 static uint64_t readable_idx(const struct raft *raft, const struct peer *peer)
 {
     return min_u64(wal_durable_idx(raft->log), pair_sendable_idx(raft, peer));
+}
+
+static bool is_limited(const struct raft *raft, const struct peer *peer)
+{
+    return raft->wanted.bytes_per_s != 0 && !members_is_voter(raft, peer->node, peer->disk_id);
 }
 
 uint64_t catchup_due(const struct raft *raft, const struct peer *peer)
@@ -49,7 +59,7 @@ uint64_t catchup_due(const struct raft *raft, const struct peer *peer)
 
 bool catchup_has_backlog(const struct raft *raft, const struct peer *peer)
 {
-    if (raft->wanted.bytes_per_s == 0 || members_is_voter(raft, peer->node, peer->disk_id))
+    if (!is_limited(raft, peer))
         return false;
     const uint64_t last = readable_idx(raft, peer);
     struct span stretch;
@@ -70,7 +80,11 @@ void catchup_start(struct raft *raft, struct peer *peer)
     read->durable = wal_durable(raft->log);
     read->from_idx = peer->next;
     read->to_idx = readable_idx(raft, peer);
-    read->bytes = peer->doubted ? 0 : STRETCH_BYTES;
+    catchup->began_ns = raft->env->ops->now_ns(raft->env);
+    const bool is_small = chase_takes_small_steps(&catchup->chase, &raft->env->core.budget) &&
+                          keeps_to_budget(raft, peer, catchup->began_ns);
+    const uint64_t bytes = is_small ? BUDGET_STEP_BYTES : STRETCH_BYTES;
+    read->bytes = peer->doubted ? 0 : bytes;
     env_start_job(raft->env, &read->job);
 }
 
@@ -146,7 +160,7 @@ static void on_read(struct job *job)
     struct history_read *read = &catchup->read;
     catchup->running = false;
     if (peer != NULL && peer->catchup == catchup) { /* else it was abandoned */
-        charge(raft, peer, read->entries.len);
+        const uint64_t used_ns = env_cpu_ns(raft->env);
         peer->catchup = NULL;
         peer->probing = true; /* until it is answered, or lost */
         peer->sent_ns = raft->env->ops->now_ns(raft->env);
@@ -157,17 +171,38 @@ static void on_read(struct job *job)
         else if (read->err != ERR_OK && read->err != ERR_NOTFOUND)
             log_warn(raft->env->log, "catchup.read_failed", "node=%u idx=%" PRIu64 " error=%s",
                      peer->node, read->from_idx, err_name(read->err));
+        charge(catchup, peer, job->cpu_ns + env_cpu_ns(raft->env) - used_ns);
     }
     buf_release(&read->entries);
 }
 
-/* The time that the read took counts toward the pause behind it. */
-static void charge(struct raft *raft, const struct peer *peer, uint64_t bytes)
+static bool keeps_to_budget(const struct raft *raft, const struct peer *peer, uint64_t now)
 {
-    uint64_t rate = raft->wanted.bytes_per_s;
-    if (rate != 0 && !members_is_voter(raft, peer->node, peer->disk_id))
-        raft->copy_due_ns =
-            max_u64(raft->copy_due_ns + bytes * NS_PER_S / rate, raft->env->ops->now_ns(raft->env));
+    uint32_t intact = members_self_is_voter(raft);
+    for (uint32_t i = 0; i < raft->peer_count; i++)
+        intact += members_is_live(raft, &raft->peers[i], now) && !raft->peers[i].needs_repair &&
+                  raft->peers[i].health == HEALTH_WHOLE;
+    return is_limited(raft, peer) && intact >= raft->wanted.count;
+}
+
+/* The time that the read took counts toward the pause behind it. */
+static void charge(struct catchup *catchup, const struct peer *peer, uint64_t cpu_ns)
+{
+    struct raft *raft = catchup->raft;
+    const struct history_read *read = &catchup->read;
+    const uint64_t now = raft->env->ops->now_ns(raft->env);
+    if (!is_limited(raft, peer))
+        return;
+    const uint64_t pause_ns = read->entries.len * NS_PER_S / raft->wanted.bytes_per_s;
+    raft->copy_due_ns = max_u64(raft->copy_due_ns + pause_ns, now);
+    chase_on_step(&catchup->chase, read->count, read->to_idx);
+    const struct budget_step step = {.kind = BACKGROUND_COPY,
+                                     .began_ns = catchup->began_ns,
+                                     .cpu_ns = cpu_ns * COPY_COST_TIMES,
+                                     .own_due_ns = raft->copy_due_ns,
+                                     .behind = catchup->chase.behind};
+    if (keeps_to_budget(raft, peer, now))
+        raft->copy_due_ns = budget_charge(&raft->env->core.budget, step);
 }
 
 /* What was read may have been cut since, while this replica didn't lead. */

@@ -46,6 +46,8 @@ void follow_on_entries(struct raft *raft, uint32_t node, const struct msg_entrie
         raft_become_follower(raft, node + 1);
     raft->leader_heard_ns = raft->env->ops->now_ns(raft->env);
     raft_reset_timer(raft, false);
+    if (m->has_appends)
+        budget_note_appends(&raft->env->core.budget);
     if (m->probe != 0)
         take_parked(raft); /* when there was room, this replica may have been a candidate */
     /* Beside damage nothing is taken in, and nothing acknowledged. */

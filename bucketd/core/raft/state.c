@@ -138,6 +138,7 @@ void raft_send_entries(struct raft *raft, struct peer *peer, const struct msg_en
     m.commit_idx = wal_commit_idx(raft->log);
     m.birth = raft_birth(raft);
     m.grown = raft_has_grown(raft);
+    m.has_appends = budget_has_appends(&raft->env->core.budget);
     msg_pack_entries(out, &m);
     /* A tick of this turn overtakes a large message. Later ticks wait until netd has read it. */
     raft->ask |= m.entries.len >= raft->config.large_entry_bytes;

@@ -35,11 +35,11 @@
 #include "bucketd/core/repair/reclaim_timing.h"
 
 #define NS_PER_S 1000000000ULL
-/* A plan is made in the core's thread, in steps of about a tenth of a millisecond with rests
- * between them. The unit of cost is a look at one version. */
+/* A plan is made in the core's thread, in steps of about a tenth of a millisecond. The unit of cost
+ * is a look at one version. */
 #define STEP_COST   2048U
 #define STREAM_COST 32U
-#define REST_NS     1000000U
+#define WAIT_NS     1000000U
 /* A pass without erasures leaves the newest segment only if that is at least 1/LEFT_PART full. */
 #define LEFT_PART 16U
 /* A checkpoint comes after this many events of `$deletions`. It is a pass with only NOTE, which
@@ -334,15 +334,17 @@ static void begin_segment(struct reclaim *reclaim, uint64_t segment)
 static void plan(struct reclaim *reclaim, uint64_t now)
 {
     struct pager *pager = reclaim->config.segments->config.pager;
+    const uint64_t used_ns = env_cpu_ns(reclaim->config.env);
     pager_enter(pager, &reclaim->wait);
     const enum err err = scope_is_known(&reclaim->scope) ? plan_some(reclaim) : find_scope(reclaim);
     pager_leave(pager, err == ERR_AGAIN);
     if (err == ERR_AGAIN || reclaim->running)
         return;
     const enum err outcome = reclaim->failed != ERR_OK ? reclaim->failed : terms_dropped(reclaim);
-    if (reclaim->cursor.segment < reclaim->end ||
-        (reclaim->failed == ERR_OK && outcome == ERR_AGAIN)) {
-        reclaim->not_before_ns = now + REST_NS;
+    if (reclaim->cursor.segment < reclaim->end) {
+        reclaim_timing_charge(reclaim, now, env_cpu_ns(reclaim->config.env) - used_ns, now);
+    } else if (reclaim->failed == ERR_OK && outcome == ERR_AGAIN) {
+        reclaim->not_before_ns = now + WAIT_NS;
     } else if (outcome != ERR_OK) {
         end_pass(reclaim, now, outcome);
     } else {
@@ -479,7 +481,7 @@ static void place(struct reclaim *reclaim, uint64_t now)
     }
     if (dropped == ERR_AGAIN ||
         !reclaim->config.may_replace(reclaim->config.ctx, compaction->segment)) {
-        reclaim->not_before_ns = now + 10ULL * REST_NS;
+        reclaim->not_before_ns = now + 10ULL * WAIT_NS;
         return;
     }
     struct index *index = NULL;
@@ -554,6 +556,7 @@ static void on_done(struct job *job)
     if (reclaim->err != ERR_OK)
         reclaim->compaction.state = COMPACTION_NEEDLESS;
     /* not_before_ns is when the piece began, so this paces the pass. */
-    reclaim->not_before_ns +=
-        reclaim->compaction.piece_bytes * NS_PER_S / reclaim->config.bytes_per_s;
+    const uint64_t began_ns = reclaim->not_before_ns, bytes = reclaim->compaction.piece_bytes;
+    reclaim_timing_charge(reclaim, began_ns, job->cpu_ns,
+                          began_ns + (bytes * NS_PER_S / reclaim->config.bytes_per_s));
 }

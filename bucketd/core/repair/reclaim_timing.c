@@ -12,6 +12,9 @@
 #define SOON_NS (600000 * NS_PER_MS)
 /* The pause for merges is at most the last pass's duration divided by this. */
 #define YIELD_PART 4U
+/* A pass is a degree behind (common/budget.h) for each such part of `within_ns` that it has taken.
+ */
+#define BEHIND_PARTS 256U
 
 static uint64_t soon(const struct reclaim *reclaim, uint64_t now)
 {
@@ -58,6 +61,21 @@ bool reclaim_timing_yields(const struct reclaim *reclaim, uint64_t now)
     return now < reclaim->yields_until_ns &&
            (run_jobs_are_merging(reclaim->config.runs) ||
             (reclaim->minds_tags && table_jobs_are_merging(reclaim->config.terms)));
+}
+
+/* Deletions are refused once their tables are full, so a pass that empties those is urgent. */
+void reclaim_timing_charge(struct reclaim *reclaim, uint64_t began_ns, uint64_t cpu_ns,
+                           uint64_t own_due_ns)
+{
+    const uint64_t degree_ns = max_u64(reclaim->config.within_ns / BEHIND_PARTS, 1);
+    const bool is_urgent = deletions_fullness(reclaim->config.deletions) >= 50;
+    const struct budget_step step = {
+        .kind = BACKGROUND_COMPACTION,
+        .began_ns = began_ns,
+        .cpu_ns = cpu_ns,
+        .own_due_ns = own_due_ns,
+        .behind = is_urgent ? BUDGET_URGENT : (began_ns - reclaim->began_ns) / degree_ns};
+    reclaim->not_before_ns = budget_charge(&reclaim->config.env->core.budget, step);
 }
 
 void reclaim_timing_on_done(struct reclaim *reclaim, uint64_t now)

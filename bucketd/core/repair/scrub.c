@@ -134,7 +134,12 @@ static void on_done(struct job *job)
     scrub->running = false;
     scrub->counts.bytes += scrub->piece;
     /* next_ns is when the piece was begun. */
-    scrub->next_ns += scrub->piece * NS_PER_S / scrub->config.bytes_per_s;
+    const struct budget_step step = {
+        .kind = BACKGROUND_SCRUB,
+        .began_ns = scrub->next_ns,
+        .cpu_ns = job->cpu_ns,
+        .own_due_ns = scrub->next_ns + scrub->piece * NS_PER_S / scrub->config.bytes_per_s};
+    scrub->next_ns = budget_charge(&scrub->env->core.budget, step);
     if (scrub->replaced) {
         scrub->replaced = false;
         scrub->offset = 0;

@@ -108,11 +108,21 @@ static bool is_valid(struct events *events, struct search *search, const struct 
 
 uint64_t search_turn(struct searches *searches)
 {
-    if (searches->count > 0 && !is_waiting(searches))
+    struct env *env = searches->events->env;
+    const struct reader *reader = &searches->reader;
+    const uint64_t now_ns = env->ops->now_ns(env);
+    if (searches->count > 0 && !is_waiting(searches) && now_ns >= searches->due_ns) {
+        const uint64_t used_ns = env_cpu_ns(env);
         take_turn(searches, TAILQ_FIRST(&searches->list));
-    if (searches->reader.resting)
-        return searches->reader.rest_until_ns;
-    return searches->count > 0 && !is_waiting(searches) ? 0 : UINT64_MAX;
+        const struct budget_step step = {.kind = BACKGROUND_SEARCH,
+                                         .began_ns = now_ns,
+                                         .cpu_ns = env_cpu_ns(env) - used_ns,
+                                         .own_due_ns = reader->resting ? reader->rest_until_ns : 0};
+        searches->due_ns = budget_charge(&env->core.budget, step);
+    }
+    if (reader->resting)
+        return reader->rest_until_ns;
+    return searches->count > 0 && !is_waiting(searches) ? searches->due_ns : UINT64_MAX;
 }
 
 void search_release(struct searches *searches)

@@ -10,6 +10,7 @@ struct searches {
     uint32_t count;
     struct reader reader;
     bool is_in_chunk;
+    uint64_t due_ns; /* The node's budget allows the next turn then. */
 };
 
 void search_init(struct searches *searches, struct events *events);

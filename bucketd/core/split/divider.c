@@ -36,6 +36,8 @@ static enum err append_run(struct split *split);
 static enum err append_entry(struct split *split, const struct wal_entry *entry, bool *is_open);
 static void mark_run(struct events *events, uint64_t copied);
 static enum err close_at_fence(struct split *split);
+static bool keeps_to_budget(const struct split *split);
+static uint64_t charge(struct split *split, uint64_t own_due_ns);
 static uint64_t rest_ns(const struct split *split);
 static struct wal_point last_of(void *ctx);
 static enum err add_short(void *ctx, enum entry_kind kind, uint64_t term, struct span body);
@@ -91,7 +93,7 @@ uint64_t divider_turn(struct split *split, uint64_t now_ns)
         if (divider->reply.last_idx >= divider->reply.commit_idx)
             divider->caught_up_ns = now_ns;
         divider->state = DIVIDER_RESTS;
-        divider->due_ns = now_ns + rest_ns(split);
+        divider->due_ns = charge(split, now_ns + rest_ns(split));
     }
     if (split->failure == NULL && now_ns >= divider->due_ns)
         ask(split, now_ns);
@@ -123,6 +125,7 @@ static void begin_term(struct split *split)
     *divider = (struct divider){.term = wal_term(events->wal),
                                 .share = share,
                                 .req_id = divider->req_id,
+                                .used_ns = env_cpu_ns(events->env),
                                 .copied_idx = groups->records.copied};
     share->config = events->config;
     share->log = (struct share_log){events, last_of, add_short, add_transaction};
@@ -145,13 +148,20 @@ static void ask(struct split *split, uint64_t now_ns)
     struct buf *out = split->has_told ? env_reply_to(split->events->env, split->netd_link) : NULL;
     divider->state = out != NULL ? DIVIDER_ASKS : DIVIDER_RESTS;
     divider->due_ns = now_ns + (out != NULL ? REPLY_NS_MAX : RETRY_NS);
+    divider->asked_ns = now_ns;
+    /* A staged replica hears of the node's appends only after its first step. */
+    const struct budget *budget = &split->events->env->core.budget;
+    const bool is_small =
+        keeps_to_budget(split) &&
+        (divider->chase.end_idx == 0 || chase_takes_small_steps(&divider->chase, budget));
     if (out != NULL)
-        msg_pack_split_entries_req(
-            out, &(struct msg_split_entries_req){.req_id = ++divider->req_id,
-                                                 .plan = split->staged_plan,
-                                                 .child = config->bucket,
-                                                 .children = config->bucket_count,
-                                                 .after_idx = divider->copied_idx});
+        msg_pack_split_entries_req(out,
+                                   &(struct msg_split_entries_req){.req_id = ++divider->req_id,
+                                                                   .plan = split->staged_plan,
+                                                                   .child = config->bucket,
+                                                                   .children = config->bucket_count,
+                                                                   .after_idx = divider->copied_idx,
+                                                                   .is_small = is_small});
 }
 
 /* Appends as many of the reply's entries as the log takes now. ERR_OK: none is left. */
@@ -235,6 +245,31 @@ static enum err close_at_fence(struct split *split)
     divider->closing_step = reply->step;
     divider->closing_idx = wal_last_idx(wal);
     return ERR_OK;
+}
+
+/* Clients wait during a fence, and an operator who lifts the rate limit wants full speed. */
+static bool keeps_to_budget(const struct split *split)
+{
+    return !split_is_fenced(split->heard.step) && split->heard.bytes_per_s != 0;
+}
+
+/* A staged replica's thread does nothing but this copy, so all its time counts. */
+static uint64_t charge(struct split *split, uint64_t own_due_ns)
+{
+    struct env *env = split->events->env;
+    struct divider *divider = &split->divider;
+    const struct msg_split_entries_reply *reply = &divider->reply;
+    const uint64_t before_ns = divider->used_ns;
+    chase_on_step(&divider->chase, reply->last_idx - reply->after_idx, reply->commit_idx);
+    divider->used_ns = env_cpu_ns(env);
+    if (!keeps_to_budget(split) || reply->last_idx >= reply->commit_idx)
+        return own_due_ns;
+    const struct budget_step step = {.kind = BACKGROUND_SPLIT,
+                                     .began_ns = divider->asked_ns,
+                                     .cpu_ns = divider->used_ns - before_ns + reply->cpu_ns,
+                                     .own_due_ns = own_due_ns,
+                                     .behind = divider->chase.behind};
+    return budget_charge(&env->core.budget, step);
 }
 
 /* The rate limit covers what the divider sends to the other replicas, or else what it writes. */

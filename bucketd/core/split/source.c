@@ -70,7 +70,7 @@ void source_on_request(struct split *split, uint32_t link, const struct msg_spli
         source->read.durable = wal_durable(events->wal);
         source->read.from_idx = req->after_idx + 1;
         source->read.to_idx = to_idx;
-        source->read.bytes = READ_BYTES;
+        source->read.bytes = req->is_small ? BUDGET_STEP_BYTES : READ_BYTES;
         env_start_job(env, &source->read.job);
     }
 }
@@ -157,6 +157,7 @@ static void read_done(struct job *job)
     source->is_running = false;
     if (read->err == ERR_OK) {
         source->reply.last_idx = read->last_idx;
+        source->reply.cpu_ns = job->cpu_ns;
         source->reply.entries = buf_span(&read->entries);
         answer(split->events->env, source->link, source->reply);
     } else {

@@ -45,6 +45,8 @@ struct divider {
     /* The last reply; `entries` is the uncopied rest of `bytes`. */
     struct msg_split_entries_reply reply;
     struct buf bytes;
+    uint64_t asked_ns, used_ns; /* when the last step began; the thread's CPU time at its end */
+    struct chase chase;
     uint32_t failed_reads; /* consecutive failures to read the parent's log */
     uint64_t caught_up_ns; /* when it last had all committed entries; 0: never */
     /* The parent's last fence that the copy has reached, and the child's entry that completes the

@@ -23,7 +23,9 @@
 
 /* One step looks at this many streams, so one deletion trims at most as many. */
 #define STEP_STREAMS 256U
-#define REST_NS      (2 * NS_PER_MS)
+#define RETRY_NS     (2 * NS_PER_MS)
+/* A walk is a degree behind (common/budget.h) for each such part of the time between two looks. */
+#define BEHIND_PARTS 64U
 /* A new segment begins after 1/6 of an age (step 1), and an event is overdue 1/5 after its age
  * (step 3). */
 #define SEGMENT_PARTS 6U
@@ -92,6 +94,7 @@ uint64_t expiry_turn(struct writer *writer, uint64_t now)
         expiry->rule = 0;
         expiry->walks = false;
     }
+    const uint64_t used_ns = env_cpu_ns(events->env);
     const enum err err = expiry->rule < rules->count ? step(writer) : ERR_OK;
     if (err != ERR_OK && err != ERR_AGAIN) {
         log_warn(events->env->log, "deletion.rule_waits", "segment=%" PRIu64 " error=%s",
@@ -102,10 +105,15 @@ uint64_t expiry_turn(struct writer *writer, uint64_t now)
         else
             expiry->rule = rules->count;
     }
-    expiry->next_ns = expiry->rule < rules->count
-                          ? now + REST_NS
-                          : max_u64(now, expiry->looked_ns + rest_ns(writer));
-    return expiry->next_ns;
+    if (expiry->rule == rules->count)
+        return expiry->next_ns = max_u64(now, expiry->looked_ns + rest_ns(writer));
+    const struct budget_step cost = {.kind = BACKGROUND_RETENTION,
+                                     .began_ns = now,
+                                     .cpu_ns = env_cpu_ns(events->env) - used_ns,
+                                     .own_due_ns = err == ERR_OK ? now : now + RETRY_NS,
+                                     .behind = (now - expiry->looked_ns) /
+                                               max_u64(expiry->every_ns / BEHIND_PARTS, 1)};
+    return expiry->next_ns = budget_charge(&events->env->core.budget, cost);
 }
 
 /* Returns true if the leader shouldn't wait for the hour: it is new, events have turned out to be

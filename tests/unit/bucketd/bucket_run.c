@@ -29,6 +29,11 @@ static uint64_t run_now_ns(struct env *env)
     return run_of_env(env)->now_ns;
 }
 
+static uint64_t run_cpu_ns(struct env *env)
+{
+    return run_of_env(env)->cpu_ns += run_of_env(env)->step_cpu_ns;
+}
+
 static uint64_t run_clock_ms(struct env *env)
 {
     return run_of_env(env)->clock_ms + run_now_ns(env) / 1000000;
@@ -158,6 +163,7 @@ struct bucket_run *bucket_run_on(struct mem_disk *mem)
     run->env_ops = *run->mem->env.ops;
     run->env_ops.outbox = run_outbox;
     run->env_ops.now_ns = run_now_ns;
+    run->env_ops.cpu_ns = run_cpu_ns;
     run->env_ops.clock_ms = run_clock_ms;
     run->mem->env.ops = &run->env_ops;
     run->config = (struct bucket_config){.bucket_count = 1,

@@ -15,6 +15,7 @@ struct bucket_run {
     struct bucket *bucket;
     struct buf out;
     uint64_t now_ns;
+    uint64_t cpu_ns, step_cpu_ns; /* Each step of background work costs step_cpu_ns. */
     uint64_t clock_ms; /* when now_ns was 0 */
     uint32_t appended;
     const char *event_name; /* of what is appended, and when it says that it happened */

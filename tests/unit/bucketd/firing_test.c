@@ -75,6 +75,39 @@ START_TEST(it_fires_at_its_time_also_after_a_restart)
 }
 END_TEST
 
+/* Returns how many milliseconds a burst of batches takes, each of which costs so much. A batch
+ * is cut in two where a segment ends. */
+static uint64_t burst_ms(unsigned batches, uint64_t cost_ms, bool appends)
+{
+    struct bucket_run *run = open_run("");
+    for (unsigned i = 0; i < batches * 64; i++) {
+        char name[16];
+        (void)snprintf(name, sizeof name, "s%u", i);
+        schedule(run, name, 1000);
+    }
+    let_pass(run, 999 * NS_PER_MS);
+    run->step_cpu_ns = cost_ms * NS_PER_MS;
+    uint64_t took_ms = 0;
+    for (; stats_of(run).timers > 0; took_ms += 10) {
+        if (appends)
+            bucket_run_send(run, 0, "client", 1);
+        let_pass(run, 10 * NS_PER_MS);
+    }
+    bucket_run_free(run);
+    return took_ms;
+}
+
+/* The bucket's share is a quarter of a CPU, so 10 ms of writing, and its commit, take 56 ms. Late
+ * schedules get twice that share after two seconds, and all after four. */
+START_TEST(a_burst_keeps_to_the_budget_while_clients_append)
+{
+    ck_assert_uint_eq(burst_ms(10, 10, false), 10);
+    const uint64_t took_ms = burst_ms(10, 10, true);
+    ck_assert(took_ms > 9 * 56 && took_ms < 16 * 56);
+    ck_assert_uint_lt(burst_ms(24, 40, true), 4300);
+}
+END_TEST
+
 /* A schedule that replaces its stream's earlier one needs no further timer, and an append that
  * cancels one frees its timer. */
 START_TEST(the_limit_refuses_only_further_timers)
@@ -315,6 +348,7 @@ int main(void)
     TCase *tcase = tcase_create("firing");
     tcase_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, it_fires_at_its_time_also_after_a_restart, 0, 2);
+    tcase_add_test(tcase, a_burst_keeps_to_the_budget_while_clients_append);
     tcase_add_test(tcase, the_limit_refuses_only_further_timers);
     tcase_add_test(tcase, it_waits_for_disk_space);
     tcase_add_test(tcase, a_clock_that_is_set_back_delays_it);

@@ -26,6 +26,11 @@ static uint64_t now_ns(struct env *env)
     return node_of(env)->group->now_ns;
 }
 
+static uint64_t cpu_ns(struct env *env)
+{
+    return node_of(env)->cpu_ns += node_of(env)->group->step_cpu_ns;
+}
+
 static void random_bytes(struct env *env, void *to, size_t len)
 {
     struct group_node *node = node_of(env);
@@ -67,6 +72,7 @@ static void open_node(struct group_world *group, uint32_t number)
     node->group = group;
     node->random = 77 + number + 1000 * node->starts;
     node->ops = (struct env_ops){.now_ns = now_ns,
+                                 .cpu_ns = cpu_ns,
                                  .clock_ms = now_ns,
                                  .random = random_bytes,
                                  .submit = submit,

@@ -26,7 +26,7 @@ struct group_node {
     struct buf peers[GROUP_PLACES], out;
     struct packet_queue control[GROUP_PLACES], bulk[GROUP_PLACES]; /* to each other node */
     uint64_t random;
-    uint64_t starts;
+    uint64_t starts, cpu_ns;
     uint64_t segment_bytes; /* from its next start on; 0: the default */
     bool listed; /* from its next start on */
     bool loses_ticks; /* its heartbeats don't arrive, but its other messages do */
@@ -38,6 +38,7 @@ struct group_world {
     struct group_node nodes[GROUP_PLACES];
     uint32_t birth; /* so many nodes began it */
     uint64_t now_ns, one_way_ns;
+    uint64_t step_cpu_ns;  /* what each step of background work costs */
     uint64_t bytes_per_s;  /* of each direction between two nodes; 0: no limit */
     uint32_t slow_node;    /* with bytes_per_s: what is sent to it takes 100 times as long */
     uint64_t packed_bytes; /* of all messages between nodes so far */

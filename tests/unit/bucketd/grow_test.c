@@ -213,6 +213,45 @@ START_TEST(a_log_that_is_all_in_memory_is_sent_at_the_speed_limit)
 }
 END_TEST
 
+/* 2 MiB are 8 small steps, each of which must be followed by a rest of 120 ms. Case 0 has no
+ * appends, and in case 2 a voter is silent. */
+START_TEST(a_copy_keeps_to_the_budget_unless_a_replica_is_missing)
+{
+    struct group_world *group = group_new(MS);
+    fill(group, 2);
+    const uint32_t leader = group_leader(group), other = (leader + 1) % GROUP_NODES;
+    if (_i == 2)
+        group->nodes[other].loses_ticks = true;
+    group_run(group, 3 * SECOND, MS);
+    group->step_cpu_ns = 10 * MS;
+    want_with(group, 0xf & ~(1u << other), (struct msg_wanted){.bytes_per_s = 1024 * MIB});
+    const uint64_t end_idx = group_state(group, leader).last_idx;
+    uint64_t took = 0;
+    for (; group_state(group, 3).last_idx < end_idx; group_run(group, MS, MS)) {
+        if (_i > 0)
+            budget_note_appends(&group->nodes[leader].env.core.budget);
+        took += group_state(group, 3).last_idx > 0 ? MS : 0;
+    }
+    ck_assert_msg(_i == 1 ? took > 300 * MS : took < 50 * MS, "%llu ms", took / MS);
+    group_free(group);
+}
+END_TEST
+
+START_TEST(followers_learn_whether_clients_append)
+{
+    struct group_world *group = group_new(MS);
+    const uint32_t leader = group_leader(group);
+    const struct budget *budget = &group->nodes[(leader + 1) % GROUP_NODES].env.core.budget;
+    ck_assert(!budget_has_appends(budget));
+    group_append(group, leader, 0, 10);
+    group_run(group, 10 * MS, MS);
+    ck_assert(budget_has_appends(budget));
+    group_run(group, SECOND, MS);
+    ck_assert(!budget_has_appends(budget));
+    group_free(group);
+}
+END_TEST
+
 /* A bucket has at most seven voters, so one must go before the eighth node can vote. */
 START_TEST(of_the_most_voters_one_goes_first)
 {
@@ -446,6 +485,8 @@ int main(void)
     tcase_add_test(tc, a_newcomer_fills_its_segments_without_waiting_for_ticks);
     if (test_stride() == 1) /* the next test takes seconds */
         tcase_add_loop_test(tc, newcomers_share_the_speed_limit, 1, 3);
+    tcase_add_loop_test(tc, a_copy_keeps_to_the_budget_unless_a_replica_is_missing, 0, 3);
+    tcase_add_test(tc, followers_learn_whether_clients_append);
     tcase_add_test(tc, of_the_most_voters_one_goes_first);
     tcase_add_test(tc, three_voters_never_become_fewer);
     tcase_add_test(tc, the_second_of_two_voters_stays_until_a_third_votes);

@@ -21,7 +21,7 @@
 static void stage_up(void)
 {
     all_up();
-    supervisor_stage(&s, INDEX, now_ms);
+    supervisor_stage(&s, INDEX, now_ms, 0);
     linked(STAGED);
     ready(STAGED);
 }
@@ -54,7 +54,7 @@ END_TEST
 START_TEST(the_node_is_ready_without_it)
 {
     supervisor_start(&s, now_ms);
-    supervisor_stage(&s, INDEX, now_ms);
+    supervisor_stage(&s, INDEX, now_ms, 0);
     for (unsigned i = 0; i < CHILDREN; i++) {
         linked(i);
         ready(i);
@@ -73,7 +73,7 @@ START_TEST(unstaging_kills_it_and_frees_its_place_for_the_next_plan)
     ended(STAGED);
     pass(60000);
     ck_assert(starts[STAGED] == 1 && !supervisor_has_staged(&s));
-    supervisor_stage(&s, INDEX, now_ms);
+    supervisor_stage(&s, INDEX, now_ms, 0);
     ck_assert_uint_eq(starts[STAGED], 2);
 }
 END_TEST
@@ -81,12 +81,25 @@ END_TEST
 START_TEST(one_that_waits_for_its_restart_is_unstaged_too)
 {
     all_up();
-    supervisor_stage(&s, INDEX, now_ms);
+    supervisor_stage(&s, INDEX, now_ms, 0);
     ended(STAGED);
     ck_assert(supervisor_has_staged(&s));
     supervisor_unstage(&s);
     pass(60000);
     ck_assert(starts[STAGED] == 1 && !supervisor_has_staged(&s));
+}
+END_TEST
+
+START_TEST(it_starts_after_its_delay_unless_it_is_unstaged)
+{
+    all_up();
+    supervisor_stage(&s, INDEX, now_ms, 100);
+    pass(99);
+    ck_assert(starts[STAGED] == 0 && supervisor_has_staged(&s));
+    if (_i == 1)
+        supervisor_unstage(&s);
+    pass(1);
+    ck_assert_uint_eq(starts[STAGED], _i == 0);
 }
 END_TEST
 
@@ -123,6 +136,7 @@ int main(void)
     TCase *tcase = tcase_create("supervisor_staged");
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_add_test(tcase, a_staged_replica_is_introduced_by_its_slot_and_has_no_state);
+    tcase_add_loop_test(tcase, it_starts_after_its_delay_unless_it_is_unstaged, 0, 2);
     tcase_add_test(tcase, a_new_netd_meets_it_again);
     tcase_add_test(tcase, the_node_is_ready_without_it);
     tcase_add_test(tcase, unstaging_kills_it_and_frees_its_place_for_the_next_plan);
