@@ -1,5 +1,6 @@
 """Measures the latency of one client's appends while a benchmark does something else, such as a search."""
 
+import contextlib
 import ctypes
 import multiprocessing
 import os
@@ -10,6 +11,8 @@ import time
 from collections.abc import Callable
 
 from support import resp
+
+RECONNECT_S = 0.01
 
 
 def be_prompt() -> None:
@@ -36,11 +39,15 @@ def latencies(port: int, work: Callable[[], object]) -> tuple[float, float, floa
 
     def append() -> None:
         be_prompt()
-        with resp.Client(port) as connection:
-            while not over.is_set():
-                begin = time.monotonic()
-                connection.ok("EAPPEND", "measured", "E", "PAYLOAD", "x" * 200)
-                took.append(time.monotonic() - begin)
+        begin = time.monotonic()
+        while not over.is_set():
+            # A split closes the connections at its switch. That wait counts as one append's latency.
+            with contextlib.suppress(ConnectionError, resp.Closed), resp.Client(port) as connection:
+                while not over.is_set():
+                    connection.ok("EAPPEND", "measured", "E", "PAYLOAD", "x" * 200)
+                    took.append(time.monotonic() - begin)
+                    begin = time.monotonic()
+            over.wait(RECONNECT_S)
 
     client = threading.Thread(target=append)
     client.start()

@@ -7,7 +7,7 @@
  *       Each line of FILE is a command, its words separated by spaces. The connections take the
  *       lines in turn, from the first one again after the last. COUNT: that many commands, or as
  *       many as fit into a time: 2s, 200ms. THINK_US: so long a connection rests between a reply
- *       and its next command, like a client that thinks or is far away.
+ *       and its next command, like a client that thinks or is far away. SIGUSR1 ends it early.
  *   load batches ...
  *       The same, but each PIPELINE counts as one request: MULTI, its commands and EXEC.
  *   load once ...
@@ -33,6 +33,7 @@
  *   load fanout PORT SUBSCRIBERS COUNT
  *       One event to all subscribers, one event at a time. */
 #include <errno.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -407,6 +408,14 @@ static bool decision_is_over(const struct run *run, struct connection *connectio
     return false;
 }
 
+static volatile sig_atomic_t ends_early;
+
+static void on_signal(int number)
+{
+    (void)number;
+    ends_early = 1;
+}
+
 /* Sends the next commands: a whole pipeline, unless the end is near. */
 static void send_batch(struct run *run, struct connection *connection)
 {
@@ -416,7 +425,7 @@ static void send_batch(struct run *run, struct connection *connection)
     size_t len = 0;
 
     connection->sent_ns = now_ns();
-    if (connection->sent_ns >= run->end_ns)
+    if (connection->sent_ns >= run->end_ns || ends_early)
         return;
     connection->outstanding = left < run->pipeline ? (unsigned)left : run->pipeline;
     run->issued += connection->outstanding;
@@ -573,6 +582,7 @@ static void run_requests(struct run run, char **argv)
     struct connection *connections = connect_all(argv[2], count, &epoll);
 
     STAILQ_INIT(&run.thinkers);
+    sigaction(SIGUSR1, &(struct sigaction){.sa_handler = on_signal, .sa_flags = SA_RESTART}, NULL);
     uint64_t start = run.paced_ns = now_ns();
     if (run.end_ns != UINT64_MAX)
         run.end_ns += start;
