@@ -23,7 +23,8 @@
 
 /* One step looks at this many streams, so one deletion trims at most as many. */
 #define STEP_STREAMS 256U
-#define RETRY_NS     (2 * NS_PER_MS)
+/* A step that waits for a full queue makes no progress, so each is followed by a rest. */
+#define REST_NS (2 * NS_PER_MS)
 /* A walk is a degree behind (common/budget.h) for each such part of the time between two looks. */
 #define BEHIND_PARTS 64U
 /* A new segment begins after 1/6 of an age (step 1), and an event is overdue 1/5 after its age
@@ -110,7 +111,7 @@ uint64_t expiry_turn(struct writer *writer, uint64_t now)
     const struct budget_step cost = {.kind = BACKGROUND_RETENTION,
                                      .began_ns = now,
                                      .cpu_ns = env_cpu_ns(events->env) - used_ns,
-                                     .own_due_ns = err == ERR_OK ? now : now + RETRY_NS,
+                                     .own_due_ns = now + REST_NS,
                                      .behind = (now - expiry->looked_ns) /
                                                max_u64(expiry->every_ns / BEHIND_PARTS, 1)};
     return expiry->next_ns = budget_charge(&events->env->core.budget, cost);

@@ -174,15 +174,14 @@ START_TEST(trimmed_events_are_weighed)
 }
 END_TEST
 
-/* Returns how long the next round plans. It rests for a millisecond after every 64 streams. */
-static uint64_t planning_ms(struct bucket_run *run)
+/* Returns in how many steps the next round plans. Each has 64 streams, and reads the CPU's clock
+ * twice. */
+static uint64_t planning_steps(struct bucket_run *run)
 {
-    uint64_t ms = 0;
-    for (uint64_t passed_ns = 0; passed_ns < WITHIN_NS; passed_ns += NS_PER_MS) {
-        let_pass(run, NS_PER_MS);
-        ms += run->bucket->reclaim.phase == RECLAIM_PLAN;
-    }
-    return ms;
+    run->cpu_ns = 0;
+    run->step_cpu_ns = 1;
+    let_pass(run, WITHIN_NS);
+    return run->cpu_ns / 2;
 }
 
 START_TEST(a_round_plans_only_the_segments_with_new_deletions)
@@ -195,18 +194,18 @@ START_TEST(a_round_plans_only_the_segments_with_new_deletions)
         bucket_run_send(run, 0, name, 1);
     }
     bucket_run_settle(run);
-    ck_assert_uint_eq(planning_ms(run), 0);
+    ck_assert_uint_eq(planning_steps(run), 0);
     ck_assert_uint_eq(delete_in(run, "0", DELETION_KEEP, 0), 1);
-    ck_assert_uint_gt(planning_ms(run), STREAMS / 64 * 2 / 3);
+    ck_assert_uint_gt(planning_steps(run), STREAMS / 64 * 2 / 3);
     ck_assert_uint_eq(delete_in(run, "a", DELETION_EVENTS, 1), 1);
-    ck_assert_uint_lt(planning_ms(run), STREAMS / 64 / 3);
+    ck_assert_uint_lt(planning_steps(run), STREAMS / 64 / 2);
     ck_assert(!is_on_disk(run, 3));
     ck_assert_uint_eq(delete_in(run, "b", DELETION_KEEP, 5), 5);
     ck_assert_uint_eq(delete_in(run, "c", DELETION_KEEP, 5), 5);
-    ck_assert_uint_lt(planning_ms(run), STREAMS / 64 / 3);
+    ck_assert_uint_lt(planning_steps(run), STREAMS / 64 / 2);
     ck_assert(!is_on_disk(run, 1));
     restart(run);
-    ck_assert_uint_lt(planning_ms(run), STREAMS / 64 / 3);
+    ck_assert_uint_lt(planning_steps(run), STREAMS / 64 / 2);
     bucket_run_free(run);
 }
 END_TEST
