@@ -422,10 +422,11 @@ def test_a_full_disk(start: Start, tmp_path: Path) -> None:
     build = wrapped_build(build_dir(), str(tmp_path / "build"), 'trap "" XFSZ\nulimit -S -f 4096\nexec "$REAL" "$@"\n')
     node = start({"bucket.count": 2, "segment.size_bytes": 4 << 20}, build=build)
     with node.client() as client:
-        for size in 60000, 1000, 0:
-            while not isinstance(client.cmd("EAPPEND", *in_bucket(0), "PAYLOAD", os.urandom(size)), Error):
-                pass
         for _ in range(100):
+            # After a refusal, the log may still find a smaller piece of space, so each round fills it again.
+            for size in 60000, 1000, 0:
+                while not isinstance(client.cmd("EAPPEND", *in_bucket(0), "PAYLOAD", os.urandom(size)), Error):
+                    pass
             [last] = append(client, [in_bucket(1)])
             reply = client.cmd("XREVRANGE", "$all", "+", "-", "COUNT", 1)
             if isinstance(reply, Error):
