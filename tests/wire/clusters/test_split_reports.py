@@ -186,9 +186,10 @@ def test_only_a_fence_that_stays_is_a_problem(make, tmp_path):
         wait_for("the fence", lambda: any("bucketd-1 event=split.step" in node.log_text() for node in others))
         for pid in pids:
             os.kill(pid, signal.SIGKILL)
-    for node in victims:
-        node.kill()
-    wait_for("a problem", lambda: any("split" in line for line in report_of(others[0])["problems"]), every=0.2)
+        for node in victims:
+            node.kill()
+        # The end of the delay lets the write go on at once. Within the round, bucket 0's leader would log the switch.
+        wait_for("a problem", lambda: any("split" in line for line in report_of(others[0])["problems"]), every=0.2)
     assert time.monotonic() - began > 10, "a fence as short as a failover is no problem"
     check_fence_shows(others)
     assert "the switch is stuck" in split_of(others[0])["waits_for"]
