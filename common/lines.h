@@ -1,4 +1,4 @@
-/* Splits a text file into lines, which may end with LF, CRLF or CR. Pure. */
+/* Splits text into lines, which may end with LF, CRLF or CR, and into fields. Pure. */
 #pragma once
 
 #include "common/bytes.h"
@@ -16,4 +16,18 @@ static inline struct span lines_take(struct span *text)
     to += to < text->len && text->ptr[to] == '\n';
     *text = span_of(text->ptr + to, text->len - to);
     return line;
+}
+
+/* Removes the text before `end`, and `end` too, and returns that text. Without an `end`, it takes
+ * all. */
+static inline struct span lines_take_until(struct span *text, char end)
+{
+    if (text->len == 0)
+        return *text;
+    const uint8_t *found = memchr(text->ptr, end, text->len);
+    const struct span before =
+        span_of(text->ptr, found != NULL ? (size_t)(found - text->ptr) : text->len);
+    const size_t taken = before.len + (found != NULL);
+    *text = span_of(text->ptr + taken, text->len - taken);
+    return before;
 }

@@ -7,10 +7,10 @@
 #include <stdlib.h>
 
 #include "common/json_quote.h"
+#include "common/lines.h"
 #include "common/utf8.h"
 #include "proto/resp_reply.h"
 
-static struct span take_until(struct span *text, char end);
 static void print_json_text(struct span line, const char *field, struct buf *out);
 static void print_shell_word(struct span word, struct buf *out);
 
@@ -18,11 +18,11 @@ bool group_list_next(struct span *section, struct span *ret_line)
 {
     const struct span prefix = span_str("group");
     while (section->len > 0) {
-        struct span line = take_until(section, '\n');
-        const struct span label = take_until(&line, ':');
+        struct span line = lines_take_until(section, '\n');
+        const struct span label = lines_take_until(&line, ':');
         if (label.len > prefix.len && memcmp(label.ptr, prefix.ptr, prefix.len) == 0 &&
             isdigit(label.ptr[prefix.len])) {
-            *ret_line = take_until(&line, '\r');
+            *ret_line = lines_take_until(&line, '\r');
             return true;
         }
     }
@@ -32,9 +32,9 @@ bool group_list_next(struct span *section, struct span *ret_line)
 struct span group_list_find(struct span section, const char *name)
 {
     while (section.len > 0) {
-        struct span line = take_until(&section, '\n');
-        if (span_equal(take_until(&line, ':'), span_str(name)))
-            return take_until(&line, '\r');
+        struct span line = lines_take_until(&section, '\n');
+        if (span_equal(lines_take_until(&line, ':'), span_str(name)))
+            return lines_take_until(&line, '\r');
     }
     return span_str("");
 }
@@ -42,8 +42,8 @@ struct span group_list_find(struct span section, const char *name)
 struct span group_line_field(struct span line, const char *field)
 {
     while (line.len > 0) {
-        struct span value = take_until(&line, ',');
-        if (span_equal(take_until(&value, '='), span_str(field)))
+        struct span value = lines_take_until(&line, ',');
+        if (span_equal(lines_take_until(&value, '='), span_str(field)))
             return value;
     }
     return span_str("");
@@ -112,17 +112,6 @@ void group_print_arguments(struct span key, struct span name, struct buf *out)
     print_shell_word(key, out);
     buf_printf(out, " ");
     print_shell_word(name, out);
-}
-
-/* Takes the text before `end` off the front, and `end` too. Without one, it takes the whole
- * text. */
-static struct span take_until(struct span *text, char end)
-{
-    const uint8_t *found = text->len > 0 ? memchr(text->ptr, end, text->len) : NULL;
-    const struct span taken =
-        span_of(text->ptr, found != NULL ? (size_t)(found - text->ptr) : text->len);
-    *text = found != NULL ? span_of(found + 1, text->len - taken.len - 1) : span_str("");
-    return taken;
 }
 
 static void print_json_text(struct span line, const char *field, struct buf *out)

@@ -3,6 +3,7 @@
  * own output, and isn't validated. */
 #include "supervisor/operator/metrics_json.h"
 
+#include "common/lines.h"
 #include "supervisor/operator/json_text.h"
 
 #define TYPE_COMMENT "# TYPE "
@@ -10,27 +11,15 @@
 static void print_value(struct span line, struct span type, struct buf *out);
 static void print_labels(struct span labels, struct buf *out);
 
-/* Takes the text before this byte off the front, and the byte too. Without one, it takes the whole
- * text. */
-static struct span take_until(struct span *text, char byte)
-{
-    const uint8_t *found = text->len > 0 ? memchr(text->ptr, byte, text->len) : NULL;
-    struct span before =
-        span_of(text->ptr, found != NULL ? (size_t)(found - text->ptr) : text->len);
-    size_t taken = before.len + (found != NULL);
-    *text = span_of(text->ptr + taken, text->len - taken);
-    return before;
-}
-
 void metrics_json_print(struct span text, struct buf *out)
 {
     struct span type = span_str("untyped");
     while (text.len > 0) {
-        struct span line = take_until(&text, '\n');
+        struct span line = lines_take_until(&text, '\n');
         size_t len = strlen(TYPE_COMMENT);
         if (line.len > len && memcmp(line.ptr, TYPE_COMMENT, len) == 0) {
             type = span_of(line.ptr + len, line.len - len);
-            take_until(&type, ' ');
+            lines_take_until(&type, ' ');
         } else if (line.len > 0 && line.ptr[0] != '#') {
             print_value(line, type, out);
         }
@@ -46,7 +35,7 @@ static void print_value(struct span line, struct span type, struct buf *out)
     struct span labels = span_of(line.ptr, (size_t)(space - line.ptr));
     struct span value = span_of(space + 1, line.len - labels.len - 1);
     buf_printf(out, "{\"name\":");
-    json_text_quote_any(take_until(&labels, '{'), out);
+    json_text_quote_any(lines_take_until(&labels, '{'), out);
     buf_printf(out, ",\"type\":");
     json_text_quote_any(type, out);
     buf_printf(out, ",\"labels\":{");
@@ -60,7 +49,7 @@ static void print_labels(struct span labels, struct buf *out)
     struct buf text = {0};
     for (const char *gap = ""; labels.len > 1; gap = ",") {
         buf_printf(out, "%s", gap);
-        json_text_quote_any(take_until(&labels, '='), out);
+        json_text_quote_any(lines_take_until(&labels, '='), out);
         size_t at = 1;
         for (text.len = 0; at < labels.len && labels.ptr[at] != '"'; at++) {
             at += labels.ptr[at] == '\\' && at + 1 < labels.len;
