@@ -1,6 +1,6 @@
-/* The thread for merges is created with the first job. A semaphore hands the job to the thread, and
- * a post without a job ends the thread. `has_worked` and an eventfd hand the job back, and the loop
- * then calls its `done`. The poll handle keeps the loop alive only while a job runs. */
+/* A semaphore hands each job to the thread for merges, and a post without a job ends the thread.
+ * `has_worked` and an eventfd hand the job back, and the loop then calls its `done`. The poll
+ * handle keeps the loop alive only while a job runs. */
 #include "bucketd/background.h"
 
 #include <sys/eventfd.h>

@@ -1,5 +1,5 @@
-/* Detects a shortage of CPU, under which a Raft leader replicates in fewer and larger batches. The
- * event loop samples /proc/self/schedstat, and compares each sample with the one before.
+/* Detects a shortage of CPU. The event loop samples /proc/self/schedstat, and compares each sample
+ * with the one before.
  *
  * Waking an idle CPU counts as waiting, too. Those waits are either short, on a large and busy
  * machine, or rare, where CPUs sleep deeply. So a shortage needs waits that are both long and a

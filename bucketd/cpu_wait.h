@@ -21,6 +21,5 @@ struct cpu_wait {
 void cpu_wait_open(struct cpu_wait *wait);
 /* Call this in each turn of the loop. Returns true if `is_short` has changed. */
 bool cpu_wait_turn(struct cpu_wait *wait, uint64_t now_ns);
-/* Updates `is_short`. A shortage means that the waits since the last sample were both long on
- * average and a significant share of the time. */
+/* Updates `is_short`. */
 void cpu_wait_on_sample(struct cpu_wait *wait, struct cpu_sample sample);

@@ -3,8 +3,7 @@
  *
  * O_DIRECT needs whole blocks, so each write is padded. It begins with the bytes that its first
  * block has already, which are kept from the previous write or else read from the file. It ends
- * with zeros, which is safe because the caller promises that the file has only zeros up to
- * `zeros_end`, and that nobody else writes there. */
+ * with zeros, which direct_begin's contract makes safe. */
 #include "bucketd/disk_direct.h"
 
 #include <errno.h>

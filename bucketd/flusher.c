@@ -1,8 +1,6 @@
-/* The event loop polls for the end of a flush with flusher_take.
- *
- * A semaphore hands the job to the thread, and a post without a job ends the thread. The atomic
- * `state` hands the job back. The thread wakes the loop only if the loop has changed RUNNING to
- * AWAITED. No wakeup is lost: if that change comes too late, the loop sees ENDED in the same
+/* A semaphore hands the job to the flushing thread, and a post without a job ends the thread. The
+ * atomic `state` hands the job back. The thread wakes the loop only if the loop has changed RUNNING
+ * to AWAITED. No wakeup is lost: if that change comes too late, the loop sees ENDED in the same
  * call.
  *
  * An eventfd wakes the loop. With uv_async_t, a loop that preempts the thread inside uv_async_send

@@ -61,7 +61,8 @@ void watch_give_up(const struct watch *watch)
                                                      .edition = end.edition,
                                                      .synced = end.synced});
     child_flush(watch->child);
-    /* After an exit, the supervisor might drop the link before it has read the message. */
+    /* The process sleeps, since after an exit the supervisor might drop the link before it has read
+     * the message. */
     sleep(KILL_WAIT_S);
     _exit(EXIT_FAILURE);
 }

@@ -24,7 +24,7 @@ struct watch {
     struct layout_path dir; /* the bucket's directory */
     bool is_staged;
 
-    uint64_t due_ns; /* of the next check */
+    uint64_t due_ns; /* when the next check is due */
     /* The check that runs in a thread of the pool. */
     uv_work_t work;
     int fd;

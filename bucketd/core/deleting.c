@@ -83,7 +83,7 @@ void deleting_open(struct bucket *bucket)
     if (is_believed || deletions->since_ms == 0)
         return;
     bucket->reclaim.due_ns = 0;
-    /* These erasures are most likely done, so an upgrade mustn't report them as late. */
+    /* The erasures are most likely done, so an upgrade mustn't report them as late. */
     if (is_upgraded)
         deletions->since_ms = env->ops->clock_ms(env);
 }

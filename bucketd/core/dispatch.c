@@ -1,8 +1,7 @@
 /* The entry points through which a bucket gets messages, each of which is passed to the module that
  * handles it.
  *
- * Reads take two steps. They first go to the gate, which delays a read until this replica is in
- * sync and no prepared transaction concerns it. The gate then calls dispatch_read.
+ * Reads first go to the gate (events/gate.h), which then calls dispatch_read.
  *
  * Messages of other replicas arrive at bucket_on_peer_message. They are dropped if this replica is
  * being removed, or if Raft doesn't admit their sender. Repair and the eviction of retention

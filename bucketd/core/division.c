@@ -1,11 +1,10 @@
 /* Reads the parent's log once, and writes the logs of its children. For each of the parent's
  * segments:
  *
- * 1. The segment must continue the previous one, by index, term and hash chain. A missing or
- *    corrupt entry gives ERR_CORRUPT.
- * 2. Every child gets Raft's NOOP and CONFIG entries, the latter with its own bucket number. For
- *    all other entries, share_entry keeps what concerns the child's partitions, and calls back
- *    add_short (an entry without events) or add_transaction.
+ * 1. The segment must continue the previous one, by index, term and hash chain.
+ * 2. Every child gets Raft's NOOP and CONFIG entries. For all other entries, share_entry keeps what
+ *    concerns the child's partitions, and calls back add_short (an entry without events) or
+ *    add_transaction.
  * 3. Each child that has got an entry seals a segment, which has the age of the parent's.
  *
  * At the end, a child whose highest position is below the parent's gets a BOUND entry, which makes
@@ -252,7 +251,6 @@ static enum err seal_segment(struct child *child)
     return err;
 }
 
-/* Returns the state of the child's log after its last entry. */
 static const struct wal_state *state_of(const struct child *child)
 {
     return child->rewrite.file != NULL ? &child->rewrite.state : &child->next.state;

@@ -48,7 +48,7 @@ void inventory_open(struct bucket *bucket)
         env_start_job(bucket->env, &job_new(bucket)->job);
 }
 
-/* After a restore, no segment has an index, and the first lookup would wait for them all. The start
+/* No segment has an index after a restore, and the first lookup would wait for them all. The start
  * then takes the whole inventory itself. If a start that builds the indexes was interrupted, the
  * one that it would have built last is missing, so only that one is tested. */
 static bool lacks_indexes(const struct bucket *bucket)

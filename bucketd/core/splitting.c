@@ -1,6 +1,5 @@
-/* Connects a bucket with split/, its part in a split, which builds more buckets from the present
- * ones while the store runs. This file passes on netd's messages, and turn.c calls it twice in each
- * iteration of the event loop: before the log is written, and after Raft may have committed.
+/* Connects a bucket with split/. This file passes on netd's messages, and turn.c calls it twice in
+ * each iteration of the event loop: before the log is written, and after Raft may have committed.
  *
  * A staged replica (config.staged_plan) belongs to a new bucket: it copies the old one's entries if
  * it leads, and reports its progress. Any other replica follows the split's step. A replica of

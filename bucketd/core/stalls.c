@@ -1,11 +1,9 @@
-/* Judges a replica's disk by the rules of stalls.h. A wait is slow from `limit_ns` on, which is at
- * least READ_SLOW_MS_MIN for a read. A time of 0 means that nothing waits. */
+/* Judges a replica's disk by the rules of stalls.h. A wait is slow from `limit_ns` on. */
 #include "bucketd/core/stalls.h"
 
 #include "bucketd/core/env.h"
 #include "common/limits.h"
 
-/* A disk has recovered after this many times `limit_ns` without a slow wait. */
 #define RECOVERY_LIMITS 5U
 
 void stalls_on_flush(struct stalls *stalls, uint64_t took_ns, uint64_t now_ns)

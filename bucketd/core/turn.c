@@ -67,7 +67,6 @@ static uint64_t resume_requests(struct bucket *bucket)
     uint64_t next = NEVER;
     if (pager_busy(&bucket->pager))
         pager_turn(&bucket->pager);
-    /* Indexes beyond their memory budget are evicted. */
     if (segments_are_full(&bucket->segments))
         segments_trim(&bucket->segments, NULL);
     if (bucket->consumers.arrived || bucket->consumers.crowded)

@@ -1,11 +1,6 @@
-/* Finds a log's cut, by which backup and restore end all buckets' logs at one consistent point.
- *
- * Positions ascend in the log, but entries can only be read forwards within a segment. So the
- * segments are taken from the newest to the oldest, and each is read from its beginning, until one
- * has such an entry. The cost is that of the log's end from the cut's segment on.
- *
- * Every entry on the way is verified. A corrupt or missing one gives ERR_CORRUPT, never a cut at
- * the wrong place. */
+/* Finds a log's cut. Positions ascend in the log, but entries can only be read forwards within a
+ * segment. So the segments are taken from the newest to the oldest, and each is read from its
+ * beginning, until one has the cut. The cost is that of the log's end from that segment on. */
 #include "bucketd/readonly/cut_point.h"
 
 #include "bucketd/core/log/entries.h"

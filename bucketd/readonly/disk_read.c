@@ -1,11 +1,5 @@
-/* A read-only `struct disk`, through which the operator's commands and archived run bucketd's file
- * readers. It takes no lock, and every operation that would change something returns ERR_IO.
- *
- * A failed read is printed and remembered, so that disk_read_finish reports it even if a reader has
- * skipped it as corruption. A shortage of descriptors or memory ends the process instead.
- *
- * A disk may be *frozen*, for a stable view of a running node: one file then reports a fixed size,
- * and a later one appears to be missing. A disk may also map a single name to a file anywhere. */
+/* A read-only `struct disk`. Every operation that would change something returns ERR_IO. A failed
+ * read is printed and remembered, but a shortage of descriptors or memory ends the process. */
 #include "bucketd/readonly/disk_read.h"
 
 #include <dirent.h>

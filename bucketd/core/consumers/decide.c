@@ -78,7 +78,6 @@ static bool has_met(const struct group_task *task, const struct group *group)
            (task->req->op != GROUP_READ || group_has_filter(group, buf_span(&task->filter)));
 }
 
-/* Forgets what the task has read so far. */
 static void meet_group(struct group_task *task, const struct group *group)
 {
     known_release(&task->known);
@@ -340,8 +339,7 @@ static void keep_reasons(struct groups *groups, const struct decision *decision)
     }
 }
 
-/* An answer without an entry of its own is right only if this replica still leads. `seen` is for
- * netds of version 0.3.0, which follow the partitions. */
+/* `seen` is for netds of version 0.3.0, which follow the partitions. */
 static void answer(struct group_task *task, bool wrote)
 {
     struct consumers *consumers = task->consumers;

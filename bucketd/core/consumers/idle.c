@@ -1,8 +1,7 @@
-/* Removes a consumer group's consumers that hold no unacknowledged event and have sent no request
- * for a day. rules_sweep finds them, and puts their removal into a decision. Once an hour, the
- * leader goes through all groups, whether or not anybody reads them: the limit on consumers is the
- * bucket's, so the dead ones of an abandoned group would lock new ones out of all the others. Each
- * turn looks at a bounded number of groups, and writes at most one entry. */
+/* Removes a consumer group's consumers that rules_sweep finds idle. Once an hour, the leader goes
+ * through all groups, whether or not anybody reads them: the limit on consumers is the bucket's, so
+ * the dead ones of an abandoned group would lock new ones out of all the others. Each turn looks at
+ * a bounded number of groups, and writes at most one entry. */
 #include "bucketd/core/consumers/consumers.h"
 
 #define SWEEP_EVERY_NS (3600000 * NS_PER_MS)

@@ -11,7 +11,6 @@
 static enum err begin_part(struct events *events, const struct key *key, uint32_t partition,
                            struct bisection *ret_range);
 
-/* start->found has the results in the end, unless start->err is set. */
 bool group_start_find(struct consumers *consumers, const struct key *key, uint64_t position,
                       struct group_start *start)
 {

@@ -57,8 +57,6 @@ void groups_on_request(struct consumers *consumers, uint32_t link, const struct 
     consumers->arrived = task->waits = true;
 }
 
-/* Answers with the number of a key's groups, and its stream's retention setting. Both come from
- * this replica's state, so it needn't lead. */
 void groups_answer_count(struct consumers *consumers, uint32_t link,
                          const struct msg_group_req *req)
 {
@@ -317,7 +315,6 @@ static void take_events(struct group_task *task, const struct msg_events_reply *
         known_add(&task->known, &task->key, wish->from, reply);
         if (reply->events.len > QUERY_USUAL_BYTES_MAX)
             hold(task, task->known.records.len);
-        /* A scan that stops short has used up its budget, and the task reads no more. */
         task->spent |= reply->more && reply->count < wish->count;
         if (!reply->more && wish->is_new && task->key.kind == KEY_STREAM)
             *BUF_ITEMS(uint64_t, &task->known.ends) = reply->next;

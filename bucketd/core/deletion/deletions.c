@@ -1,5 +1,4 @@
-/* Tracks a bucket's deletions on every replica. A client's deletion is *listed* in `$deletions`,
- * and an append may also trim its own stream. Each deletion has three states:
+/* Tracks a bucket's deletions on every replica. Each deletion has three states:
  * 1. Queued: the entry is in the log. Its events are in the set `queued`, and readers still see
  *    them.
  * 2. Committed: a trim has now taken effect, and an erasure moves to `waiting`, which hides its
@@ -268,8 +267,6 @@ static void add_erasures(struct deletions *deletions, const struct queued *head,
 
 /* --- what others ask --- */
 
-/* Returns the stream's first version by the committed trims. `newest` is the one from the index,
- * which includes uncommitted trims. */
 uint64_t deletions_first(const struct deletions *deletions, uint32_t partition, struct span stream,
                          uint64_t newest)
 {
@@ -308,8 +305,6 @@ uint64_t deletions_fullness(const struct deletions *deletions)
 
 /* --- passes --- */
 
-/* The goal has the committed entries, and for each partition the length of its `$deletions`.
- * Erasures from now on belong to the next pass. */
 void deletions_begin_pass(struct deletions *deletions, struct erased *ret_goal)
 {
     const struct wal_config *config = wal_settings(deletions->wal);

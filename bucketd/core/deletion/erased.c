@@ -1,8 +1,7 @@
 /* Reads and writes the file segments/erased, whose layout is in format.h.
  *
  * The file is replaced atomically. Its checksums are salted with the cluster and the bucket, and
- * its header names the disk. A file from another log therefore reads as "nothing is carried out",
- * which only makes compaction look at everything again. So does a file without evidence.
+ * its header names the disk, so that a file from another log is ignored.
  *
  * Only the segments that were rewritten are listed with their editions. Any other had no erased
  * content in its first edition, and no later edition has more content than that. */

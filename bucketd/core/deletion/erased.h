@@ -23,7 +23,7 @@ struct erased {
     uint64_t heritage;     /* the log's heritage (deletions.h) when the last pass began */
     uint64_t heritage_idx; /* the `idx` of the first pass that has seen it */
 
-    uint32_t stamp;          /* what the last pass with erasures wrote into the runs, or 0 */
+    uint32_t stamp;          /* the stamp that the last pass with erasures gave the runs, or 0 */
     struct buf fingerprints; /* uint64_t by slot: that of the event before the slot's version */
     struct buf editions;     /* struct erased_edition */
     enum { ERASED_SOUND, ERASED_CORRUPT, ERASED_WITHOUT_EVIDENCE } flaw; /* why it is empty */

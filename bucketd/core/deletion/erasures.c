@@ -2,8 +2,7 @@
  * units of UNIT bytes, plus 1. A record's key is its partition, stream and version. A stream's
  * range has the version WHOLE, and additions widen it.
  *
- * Records are never removed singly. Each is labelled with the pass of compaction in which it was
- * last added, and erasures_drop_older builds a new set from those of the current pass.
+ * Records are never removed singly: erasures_drop_older builds a new set.
  *
  * Lookups compare whole names, because a hash that two streams share must never erase the wrong
  * one. */
@@ -11,7 +10,6 @@
 
 #include "bucketd/core/index/format.h"
 
-/* The version under which a stream's range is stored. */
 #define WHOLE UINT64_MAX
 #define UNIT  8U
 
@@ -75,7 +73,6 @@ void erasures_add_range(struct erasures *erasures, uint32_t partition, struct sp
     take(erasures, &(struct erasure){partition, stream, range}, WHOLE);
 }
 
-/* Raises the start of the stream's range. Single versions stay. */
 void erasures_drop_below(struct erasures *erasures, uint32_t partition, struct span stream,
                          uint64_t below)
 {

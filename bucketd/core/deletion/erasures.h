@@ -38,7 +38,6 @@ void erasures_add_range(struct erasures *erasures, uint32_t partition, struct sp
 /* Takes the versions below `below` out of the stream's range, if it has one. */
 void erasures_drop_below(struct erasures *erasures, uint32_t partition, struct span stream,
                          uint64_t below);
-/* Adds all of another set. */
 void erasures_add_all(struct erasures *erasures, const struct erasures *other);
 /* Copies the member of `other` at *at, and advances *at, which begins as 0. Returns false at the
  * end. *ret_stream points into `other`. */
@@ -49,7 +48,6 @@ bool erasures_next(const struct erasures *erasures, size_t *at, struct erasure *
 /* Forgets the members that weren't added or widened in the current pass. */
 void erasures_drop_older(struct erasures *erasures);
 
-/* Counts the members: single versions and ranges. */
 static inline uint32_t erasures_count(const struct erasures *erasures)
 {
     return erasures->table.used;

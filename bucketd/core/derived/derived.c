@@ -1,9 +1,6 @@
-/* Passes each change of the log on to all state that is derived from it.
- *
- * Each module sees an entry when it is appended, and later either its commit or its truncation. A
- * `roll` is the change to a new segment, at which snapshots are taken. During recovery, commits are
- * learned from the entries themselves. derived_on_tx is the leader's shortcut for a plain
- * transaction, which it needn't decode. */
+/* Passes each change of the log on to all state that is derived from it. Each module sees an entry
+ * when it is appended, and later either its commit or its truncation. During recovery, commits are
+ * learned from the entries themselves. */
 #include "bucketd/core/derived/derived.h"
 
 #include "bucketd/core/holds/snapshot.h"

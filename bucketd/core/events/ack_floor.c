@@ -1,13 +1,12 @@
 /* Computes a stream's acknowledgement floor.
  *
  * A group on the stream itself numbers events by version, so its floor is known at once. An ordered
- * group, which is one on a virtual key such as $all, numbers them by their sequence in the
- * partition. Events are read to convert a sequence into a version.
+ * group numbers them by their sequence in the partition. Events are read to convert a sequence into
+ * a version.
  *
- * An ordered group links its pending events in one chain for each partition key, so a chain mixes
- * all streams of that key. A walk reads the chain's events in turn, and leaps over long stretches
- * of other streams. Its cost thus depends on the stream in question, and not on the others'
- * backlog.
+ * A chain of its pending events (groups/chains.h) may mix several streams. A walk reads the chain's
+ * events in turn, and leaps over long stretches of other streams. Its cost thus depends on the
+ * stream in question, and not on the others' backlog.
  *
  * The invariant is that the floor may be too low, but never too high: in doubt, an event stays. */
 #include "bucketd/core/events/ack_floor.h"
@@ -25,8 +24,6 @@ static const struct chain *next_chain(const struct ack_floor *floor, const struc
     return chains_of_stream(floor->groups, floor->partition, floor->key, floor->stream, after);
 }
 
-/* Finds how far the groups have read: floor->version for those on the stream, and floor->sequence
- * for the ordered ones. UINT64_MAX means that there is none. */
 enum err ack_floor_begin(struct events *events, struct ack_floor *floor)
 {
     floor->groups = ledger_newest(events->derived->ledger, events->env->ops->now_ns(events->env));

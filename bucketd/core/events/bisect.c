@@ -4,7 +4,7 @@
  * so within each of its streams.
  *
  * The invariant is that the events below range->low are below the target, and those from
- * range->high on are not. The range records each step, so a search continues after ERR_AGAIN. */
+ * range->high on are not. */
 #include "bucketd/core/events/events.h"
 
 static enum err bisect(struct events *events, struct bisection *range, bool by_position,

@@ -1,6 +1,5 @@
-/* A queued request is one allocation: the owner's struct of `size` bytes, which begins with a
- * struct queued_request, followed by the packed message. The message is unpacked again from that
- * copy, so its views stay valid after the buffer in which it arrived is gone. */
+/* A queued request is one allocation: the owner's struct, followed by the packed message. The
+ * message is unpacked again from that copy, so its views outlive the frame. */
 #include "bucketd/core/events/request_queue.h"
 
 #include <stdlib.h>

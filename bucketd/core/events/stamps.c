@@ -1,7 +1,6 @@
 /* Assigns positions ("stamps") to events, and promises readers of the global order that no further
- * event will be stored at or below a position. Such readers merge all buckets, and can deliver an
- * event only with that promise from each. Only the bucket's leader runs this code. A position is
- * one of the numbers that belong to this bucket alone, its lane (common/position.h).
+ * event will be stored at or below a position. Only the bucket's leader runs this code. A position
+ * is one of the numbers that belong to this bucket alone, its lane (common/position.h).
  *
  * The leader keeps a high-water mark in memory, stamps.high:
  * 1. An event gets the first number of the lane that is above the mark and not below the
@@ -137,7 +136,6 @@ uint64_t stamps_high(struct events *events)
     return *high_of(events);
 }
 
-/* Returns true while a new leader waits for its clock to reach a far bound. */
 bool stamps_are_ahead(struct events *events)
 {
     struct stamps *stamps = &events->stamps;
@@ -157,9 +155,8 @@ uint64_t stamps_time_ms(const struct events *events, uint64_t now_ns)
     return min_u64(env_time_ms(events->env), cluster_ms + TOLD_LATE_MS);
 }
 
-/* Tells whether a request of a two-phase commit would get a position above its `deadline`. The
- * transaction may be aborted by then, so the request must be refused. A mere lookup is never
- * late. */
+/* A two-phase commit may be aborted after its `deadline`, so a late request must be refused. A mere
+ * lookup is never late. */
 bool stamps_is_late(struct events *events, const struct msg_append_req *req)
 {
     if (req->deadline == 0 || (req->flags & APPEND_LOOKS_UP) != 0)

@@ -4,9 +4,8 @@
  * 2. The stream's own retention setting: MAXLEN, and a trim by MAXAGE that is due.
  * 3. The request's own trim options (proto/deletion.h), such as XADD's MAXLEN or MINID.
  *
- * With the option ACKED, 2 and 3 stop at the first event that a consumer group needs, because it
- * hasn't read or acknowledged it. A schedule that hasn't fired is needed too. The result is stored
- * with the event, so replicas don't repeat the decision.
+ * With the option ACKED, 2 and 3 stop at the floor of ack_floor.h. The result is stored with the
+ * event, so replicas don't repeat the decision.
  *
  * The invariant is that a stream's beginning only rises, and never passes its next version.
  *
@@ -34,8 +33,7 @@ static bool asks_for_time(const struct rec_deletion_ask *ask, uint64_t next)
            ask->number >= DELETION_TIME_MIN && ask->number > next;
 }
 
-/* Returns true if the stream's last event is a schedule that hasn't fired. An event of this
- * transaction cancels the stored schedule, and may be a schedule itself. */
+/* An event of this transaction cancels the stored schedule, and may be a schedule itself. */
 static bool ends_in_schedule(struct events *events, uint32_t partition,
                              const struct tx_stream *stream)
 {

@@ -16,7 +16,6 @@
 
 _Static_assert(GROUPS_MAX <= 1U << 16 && PARTITION_COUNT_MAX <= 1U << 16, "see key_of");
 
-/* The events that consumers hold with one token. */
 struct lease {
     struct hash_entry entry;
     uint64_t renewed_ns;

@@ -2,10 +2,9 @@
  * the events that it concerns. The indexes follow from the groups, and are in no log. state.c keeps
  * them up to date.
  *
- * A chain links an ordered group's pending events with one tag. A stream's group has one chain
- * without links, by which deletions find it. A *suspect* chain is queued for a check for deleted
- * events, and a sweep is such a check's walk through it. A *lease* is the time for which a consumer
- * may keep its events, and those of one request are renewed together. */
+ * A chain links an ordered group's pending events with one tag. A *suspect* chain is queued for a
+ * check for deleted events, and a sweep is such a check's walk through it. A *lease* is the time
+ * for which a consumer may keep its events, and those of one request are renewed together. */
 #pragma once
 
 #include "bucketd/core/groups/tags.h"
@@ -20,9 +19,8 @@ struct sweep {
     uint64_t at;               /* the number of the walk's next event, or NO_PENDING at its end */
 };
 
-/* A chain is the pending events of an ordered group that have one tag, doubly linked by their
- * numbers in ascending order. A stream's group has one chain without events, by which deletions
- * find the group. */
+/* A chain's events are doubly linked by their numbers, in ascending order. A stream's group has one
+ * chain without events, by which deletions find the group. */
 struct chain {
     /* links the chain into the index over all groups; must be the first member */
     struct hash_entry by_tag;
@@ -60,7 +58,6 @@ const struct pending *chain_seek(const struct chain *chain, uint64_t number);
 struct chain *chains_find(const struct groups *groups, const struct group *group,
                           uint32_t partition, uint32_t tag);
 
-/* Returns the one chain of a stream's group. */
 struct chain *chain_of_stream_group(const struct groups *groups, const struct group *group);
 
 /* Queues the chain for a check for deleted events, unless it is queued already. */

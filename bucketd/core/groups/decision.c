@@ -1,10 +1,7 @@
 /* Manages a decision, whose buffers are reused from one request to the next.
  *
  * A decision may be dropped and made again, so its effects on the leader's memory are applied only
- * once it is final. decision_renew_leases restarts the leases of the `touched` events.
- * decision_note_read stores what a read has learned: the quiet prefixes of pending events, which
- * the next read may skip, and the events that were delivered without becoming pending (`unheld`),
- * which leave the lag. */
+ * once it is final. */
 #include "bucketd/core/groups/rules.h"
 
 #define KEEP_BYTES (256u << 10)

@@ -1,6 +1,5 @@
 /* Builds, writes and reads a sealed segment's file `groups`. The body is the changes that rebuild
- * the groups from nothing, followed by the saved timers. log/snapshot.h supplies the header and the
- * checksum. After an error of a load, the groups and the timers are empty. */
+ * the groups from nothing, followed by the saved timers. */
 #include "bucketd/core/groups/file.h"
 
 #include "bucketd/core/log/segment.h"

@@ -5,9 +5,9 @@
  * deliveries to DELIVERIES_FATAL, an event is free only for such a read, or in a group with a limit
  * on deliveries, where the read parks it.
  *
- * A read must not walk all pending events each time. Each part therefore remembers a quiet prefix
- * (types.h). The next read begins behind the prefix, unless a lease or a delay in it has ended.
- * Changes that free an event shorten the prefix (chains.c). */
+ * A read must not walk all pending events each time. It begins behind the part's quiet prefix
+ * (types.h), unless a lease or a delay in it has ended. Changes that free an event shorten the
+ * prefix (chains.c). */
 #include "bucketd/core/groups/rules.h"
 
 static bool has_ended(const struct read_terms *terms, uint64_t since_ns)

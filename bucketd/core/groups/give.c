@@ -124,8 +124,6 @@ void rules_claim(struct decision *decision)
     }
 }
 
-/* Past the limit that all groups share, a group with few pending events may still use a reserve, so
- * that stuck groups can't starve it. */
 uint64_t rules_shared_room(const struct groups *groups, const struct group *group)
 {
     const uint64_t all_max = GROUP_PENDING_MAX + GROUP_RESERVE_MAX;
@@ -173,8 +171,7 @@ static void repeat(struct giving *giving, const struct part *part)
     }
 }
 
-/* Step 2: delivers the pending events that were given back, whose lease or delay has ended, or
- * whose turn has come. */
+/* Step 2. */
 static void give_pending(struct giving *giving, const struct part *part)
 {
     struct decision *decision = giving->decision;

@@ -1,5 +1,4 @@
-/* The list is an array, searched by bisection. labels_add doesn't check for duplicates, and
- * labels_remove requires that the label is there. */
+/* The list is an array, searched by bisection. labels_add doesn't check for duplicates. */
 #include "bucketd/core/groups/labels.h"
 
 static int label_compare(const struct label *a, const struct label *b)

@@ -7,10 +7,7 @@
  *
  * A start trusts a snapshot only if its last index and chain hash match the log. Otherwise it goes
  * back to an older snapshot, or to nothing, and replays the segments from there. If that fails too,
- * the ledger is lost: it offers no groups rather than wrong ones.
- *
- * A snapshot is large if it exceeds one disk block. groups_apply rejects changes that don't fit the
- * state before them. */
+ * the ledger is lost: it offers no groups rather than wrong ones. */
 #include "bucketd/core/groups/ledger.h"
 
 #include <inttypes.h>

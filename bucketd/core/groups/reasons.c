@@ -1,5 +1,5 @@
-/* Keeps the reasons that consumers gave with XNACK, in one array that is sorted by group and place,
- * and searched by bisection. Each item owns its text. */
+/* Keeps the reasons of XNACK in one array that is sorted by group and place. Each item owns its
+ * text. */
 #include "bucketd/core/groups/reasons.h"
 
 #include "common/limits.h"

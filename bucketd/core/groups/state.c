@@ -76,7 +76,6 @@ bool groups_apply(struct groups *groups, struct span changes, uint64_t now_ns)
     return !reader.at.bad;
 }
 
-/* The cursors move past events that a group doesn't show. `logged` stays behind. */
 void groups_look_on(struct groups *groups, struct span changes)
 {
     struct change_reader reader = changes_read(changes);
@@ -89,7 +88,6 @@ void groups_look_on(struct groups *groups, struct span changes)
     }
 }
 
-/* A new leader has begun each delay anew. This shortens it to what is left by the wall clock. */
 void groups_resume_delays(struct groups *groups, uint64_t now_ns, uint64_t clock_ms)
 {
     for (size_t i = 0; i < groups_count(groups); i++) {
@@ -230,7 +228,6 @@ void groups_drop_asker(struct groups *groups, struct group *group, struct consum
 
 /* --- changes --- */
 
-/* Returns false if the change doesn't fit the state. */
 static bool apply(struct groups *groups, const struct change *change, uint64_t now_ns)
 {
     if (!change_has_group(change->kind))

@@ -3,10 +3,8 @@
  * ticket holds while a consumer has the event under that token. Every later change of hands
  * replaces the token, so a stale worker's ticket changes nothing.
  *
- * tickets_narrow reduces a request to the events whose tickets hold, and counts the others that are
- * still pending as `lost`. A repeated NACK finds its own token on the event, and passes too.
- * tickets_hold serves a transaction, which fails unless all of its tickets for this bucket hold.
- * *label then tells the client which one has failed. */
+ * tickets_narrow counts the events that are pending under other tickets as `lost`. A repeated NACK
+ * finds its own token on the event, and passes too. */
 #include "bucketd/core/groups/rules.h"
 
 #include "common/partition_map.h"

@@ -20,7 +20,6 @@
 
 #define NO_PENDING UINT64_MAX
 
-/* An event that the group has looked at, and that isn't acknowledged. */
 struct pending {
     uint64_t number;
     struct holding holding;
@@ -107,7 +106,7 @@ struct groups {
     struct buf sorted;                  /* struct group *, by label */
     struct buf by_number;               /* struct group *, by number; NULL marks a free number */
     uint64_t parts, consumers, pending; /* totals over all groups */
-    struct bucket_records records;      /* They arrive among the groups' changes. */
+    struct bucket_records records;      /* The records arrive among the groups' changes. */
 
     /* Only the leader keeps the following (chains.h). */
     bool is_indexed;

@@ -1,11 +1,9 @@
-/* The file `holds` is a snapshot with a checksummed header, which names the segment's last entry,
- * and an array of struct stored_hold: one for each prepare that was open at that entry, ascending
- * by idx.
+/* The file `holds` is a snapshot (log/snapshot.h) whose body is an array of struct stored_hold.
  *
- * The file says only where each prepare's entry lies, not what it contains. So it has no content
- * that an erasure would have to remove. Beside the place, it has the ids and the deadline by which
- * the transaction's outcome can be asked for, even if its entry is unreadable. A file whose indexes
- * don't ascend, or point beyond its segment, counts as corrupt. */
+ * The file says only where each prepare's entry lies, so it has no content that an erasure would
+ * have to remove. Beside the place, it has the ids and the deadline by which the transaction's
+ * outcome can be asked for, even if its entry is unreadable. A file whose indexes don't ascend, or
+ * point beyond its segment, counts as corrupt. */
 #include "bucketd/core/holds/file.h"
 
 #include "bucketd/core/log/snapshot.h"
@@ -25,7 +23,6 @@ void holds_file_make(const struct holds *holds, const struct format_salt *salt,
 {
     snapshot_begin(out, &(struct snapshot_header){
                             .magic = HOLDS_MAGIC, .last_idx = end->idx, .last_chain = end->chain});
-    /* HOLDS_NEWEST is the view at the log's end, with uncommitted entries. */
     for (const struct hold *hold = holds_next(holds, HOLDS_NEWEST, NULL); hold != NULL;
          hold = holds_next(holds, HOLDS_NEWEST, hold)) {
         const struct stored_hold stored = {.idx = hold->idx,

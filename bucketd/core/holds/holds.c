@@ -23,7 +23,7 @@
 struct lock {
     struct hash_entry entry; /* must be the first member */
     struct hold *hold;
-    struct claim claim; /* Its spans point into the hold. */
+    struct claim claim; /* The claim's spans point into the hold. */
     bool is_of_part;    /* The hold has events for what is claimed. */
 };
 
@@ -80,8 +80,6 @@ void holds_release(struct holds *holds)
     holds->commit_idx = 0;
 }
 
-/* Ends recovery. The table is `lost` if a prepare is unreadable, or corruption may hide one
- * (`incomplete`). Any key may then be locked, so the replica takes no appends. */
 void holds_open(struct holds *holds)
 {
     holds->is_open = true;

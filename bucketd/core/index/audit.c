@@ -1,6 +1,5 @@
 /* Checks all pages of the files that are derived from one sealed segment: its index, its index of
- * event types, the summary of its range of segments, and its snapshots. Corrupt ones are then
- * rebuilt in the same way as when a lookup meets them. */
+ * event types, the summary of its range of segments, and its snapshots. */
 #include "bucketd/core/index/audit.h"
 
 #include <inttypes.h>
@@ -95,6 +94,6 @@ void audit_apply(struct segments *segments, uint64_t number, struct audit found)
         building_want(segments, segment, SEGMENT_FILE_NAMES);
     if (found.index) {
         const enum err err = segments_rebuild(segments, i, &i);
-        (void)err; /* It is logged, and the next lookup tries again. */
+        (void)err; /* The error is logged, and the next lookup tries again. */
     }
 }

@@ -8,7 +8,7 @@
 /* The files that are corrupt. A missing file isn't. */
 struct audit {
     bool index, names;
-    bool summary; /* It is read with the first of its segments. */
+    bool summary; /* The summary is read with the first of its segments. */
 };
 
 /* Blocks, and runs in a job. `salt` names the segment. Removes a snapshot that is corrupt or of

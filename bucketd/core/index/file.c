@@ -3,14 +3,11 @@
  * Nothing else is believed before its page's CRC was checked, and no count or offset is used before
  * it was compared with the section it points into.
  *
- * Pages are loaded on demand, in one of two ways. For the bucket's lookups, they lie in the shared
- * index cache (`pages`), which may evict them. For jobs and tools, they lie side by side (`bytes`),
- * and a bitmap says which are checked. A read that must wait for the disk fails like a corrupt
- * page, but sets `waits`, by which the caller tells the two apart.
+ * Pages are loaded on demand, as file.h describes. A read that must wait for the disk fails like a
+ * corrupt page, but sets `waits`, by which the caller tells the two apart.
  *
- * An entry describes a stream, a partition or a term, and has a list of its events' offsets. A list
- * of one is stored in the entry itself. A `bucket` here is a range of entries in the file's hash
- * fanout. */
+ * An entry describes a stream, a partition or a term, and has a list of its events' offsets. A
+ * `bucket` here is a range of entries in the file's hash fanout. */
 #include "bucketd/core/index/file.h"
 
 #include <stdio.h>

@@ -26,7 +26,6 @@ enum err index_list_ids(struct disk *disk, const struct format_salt *salt,
     return err;
 }
 
-/* The buckets must follow each other without a gap, so that no entry is left out. */
 static enum err list(struct index_file *file,
                      void (*each)(void *ctx, uint64_t hash, uint32_t offset), void *ctx)
 {

@@ -1,8 +1,5 @@
-/* Reads the size and edition of a sealed segment's data file, which index files exist, the counts
- * in their headers, and whether they were built from this data (origin.h).
- *
- * It reads only the ends of the files. Corruption anywhere else is found by the lookup that meets
- * it, or by the scrubber. */
+/* Takes a sealed segment's inventory. It reads only the ends of the files. Corruption anywhere else
+ * is found by the lookup that meets it, or by the scrubber. */
 #include "bucketd/core/index/inventory.h"
 
 #include <stdlib.h>
@@ -12,7 +9,8 @@
 #include "bucketd/core/log/segment.h"
 #include "common/assert.h"
 
-/* What the headers of a log's own segments say. A bucket count or disk id of 0 isn't compared. */
+/* The values in the headers of a log's own segments. A bucket count or disk id of 0 isn't
+ * compared. */
 struct owner {
     uint32_t node, bucket_count;
     uint64_t disk_id;

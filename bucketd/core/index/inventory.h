@@ -19,7 +19,8 @@ struct segment_inventory {
     bool lacks_terms;         /* The segment has tags, and their index file is missing. */
 };
 
-/* These block, and may run in a job. `salt` names the segment, and `node` is this node's index. */
+/* The inventory's functions block, and may run in a job. `salt` names the segment, and `node` is
+ * this node's index. */
 struct segment_inventory segment_inventory_take(struct disk *disk, const struct format_salt *salt,
                                                 uint32_t node);
 /* A *stray* segment has the right checksums, but doesn't fit into the log's hash chain. It comes

@@ -25,7 +25,6 @@ struct named {
     struct nidx_entry entry;
 };
 
-/* The names that have been gathered so far. */
 struct names {
     uint32_t count;
     uint32_t cells[CELLS]; /* a hash table: a name's number + 1, or 0 */

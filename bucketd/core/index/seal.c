@@ -16,7 +16,6 @@
 /* A rebuilt index gets a job only while fewer are being written, since each takes up to 12 MiB. */
 #define REBUILD_SEALING_MAX 1U
 
-/* Writes one sealed segment's index files. */
 struct seal_job {
     struct job job;
     struct segments *segments;

@@ -1,5 +1,5 @@
 /* Lists the files that a sealed segment has beside its data and its main indexes, and writes those
- * that are snapshots (log/snapshot.h). Their owners supply the bytes.
+ * that are snapshots (log/snapshot.h).
  *
  * The job owns the snapshot's bytes. It replaces the file atomically, syncs the directory, and only
  * then prunes older snapshots. After an error of the disk, it keeps the bytes and is retried, until

@@ -133,9 +133,7 @@ enum err index_term_at(struct index *index, uint32_t number, uint64_t *ret_term,
     return err;
 }
 
-/* The search narrows [low, high) down to the first position at or above `bound`. The steps double
- * until one has passed that position. All further ones would leave the range, which is halved
- * instead. */
+/* The steps double until one passes `bound`. The range [low, high) is then halved instead. */
 enum err index_seek_term(struct index *index, struct term_list *list, uint32_t from, bool backward,
                          uint32_t *ret_position)
 {

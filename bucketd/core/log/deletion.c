@@ -1,6 +1,5 @@
 /* Encodes and decodes what a deletion does to one stream. Decoding rejects a record unless
- * erased_below <= first <= next, so deletion_next_taken needs only `first` and the list of versions
- * to tell which are gone ("taken"). */
+ * erased_below <= first <= next, on which deletion_next_taken relies. */
 #include "bucketd/core/log/deletion.h"
 
 #include "common/varint.h"

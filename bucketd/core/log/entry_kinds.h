@@ -1,10 +1,4 @@
-/* The kinds of log entries and their properties, generated from the rows of entry_kinds.def:
- *
- *   name, label  name the kind in `sierradb dump --json`, and in its text
- *   of_raft      Raft needs the entry to make progress, so a follower takes it even if it is short
- *                of disk space
- *   is_data      a log that has such an entry doesn't count as unused
- *   has_content  the entry holds users' bytes outside of events, which an erasure must reach */
+/* The kinds of log entries and their properties, generated from the rows of entry_kinds.def. */
 #pragma once
 
 #include <stdbool.h>

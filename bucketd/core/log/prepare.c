@@ -1,6 +1,5 @@
 /* Encodes and decodes the two log entries of a two-phase commit. A record has its CRC, length and
- * kind, and then what prepare.h shows. Numbers without a width there are varints. The readers check
- * bounds and ranges, but not the CRC. */
+ * kind, and then what prepare.h shows. Numbers without a width there are varints. */
 #include "bucketd/core/log/prepare.h"
 
 #include "bucketd/core/log/event.h"

@@ -2,8 +2,6 @@
  *
  * - A file is a header and a body, under one CRC that is salted with the segment's identity. The
  *   header names the segment's last entry, by its index and its hash chain.
- * - Pruning keeps the files that snapshot.h names. A file counts as small if it fits one disk
- *   block.
  * - A replay rebuilds the state where a file is missing. It delivers a segment's entries and
  *   truncations, but no entry after a gap. It succeeds only if the entries reach from the segment's
  *   checkpoint to its last entry. */

@@ -22,8 +22,8 @@ struct snapshot_kind {
     uint64_t magic, bytes_max;
 };
 
-/* To make a file, call snapshot_begin on an empty buffer, append the body, and call snapshot_seal.
- * The header must have the magic and the segment's last entry, and `salt` must name the segment. */
+/* A file is made by snapshot_begin on an empty buffer, appending the body, and snapshot_seal. The
+ * header must have the magic and the segment's last entry, and `salt` must name the segment. */
 void snapshot_begin(struct buf *out, const struct snapshot_header *header);
 void snapshot_seal(struct buf *out, const struct format_salt *salt);
 

@@ -1,10 +1,7 @@
-/* The queue of items that belong to uncommitted log entries.
- *
- * Items lie back to back in one buffer: a struct frame, then two byte strings of the owner, `head`
- * and `body`. Taking an item only advances the offset `taken`, so its views stay valid until the
- * next push, or the next take that finds nothing. Such a take moves the rest to the front if more
- * than half is taken, which keeps the amortised cost constant. If that empties the queue, it keeps
- * at most KEEP_BYTES of memory. A cut frees nothing. */
+/* The uncommitted items lie back to back in one buffer: a struct frame, then `head` and `body`.
+ * Taking an item only advances the offset `taken`. A take that finds nothing moves the rest to the
+ * front if more than half is taken, which keeps the amortised cost constant. If that empties the
+ * queue, it keeps at most KEEP_BYTES of memory. A cut frees nothing. */
 #include "bucketd/core/log/uncommitted.h"
 
 #define KEEP_BYTES (1U << 20)

@@ -6,10 +6,8 @@
  *   4. If no job runs even then, and the log has asked for room, it tells the log that this was
  *      made.
  *
- * A kind's `plan` and `done` run in the bucket's thread, and its `run` in another. `plan` returns
- * ERR_OK if there is a job, ERR_FULL without disk space for it, and ERR_CHANGED to be asked again
- * at once. `done` returns the bytes that count towards the rate. `owes_room` says that the log
- * waits for step 4. */
+ * A `plan` that returns ERR_CHANGED is asked again at once. `owes_room` says that the log waits for
+ * step 4. */
 #include "bucketd/core/merges/scheduler.h"
 
 #include <inttypes.h>

@@ -1,10 +1,5 @@
-/* The block cache, which keeps blocks of the log's segment files in memory, and does no I/O. It has
- * a fixed number of frames, which a hash table with linear probing finds by segment and block. When
- * no frame is free, a clock hand evicts the next one without a recent hit.
- *
- * A bitmap of marks follows each block's bytes, one bit for each CACHE_MARK_UNIT of them. A mark
- * says that the event beginning there needs no checksum test: it was verified, or this process
- * wrote it (cache_extend).
+/* The block cache has a fixed number of frames, which a hash table with linear probing finds by
+ * segment and block. When no frame is free, a clock hand evicts the next one without a recent hit.
  *
  * Invariants:
  * - A frame is in the table exactly while it has bytes, and the table is at most half full.
@@ -240,7 +235,6 @@ static void discard(struct cache *cache, uint32_t number)
 
 /* --- frames --- */
 
-/* Second chance: the hand passes over what was hit since it last came by. */
 static uint32_t evict(struct cache *cache)
 {
     for (;;) {

@@ -1,10 +1,9 @@
-/* A bounded cache of open files for the pager, which reads a bucket's files without blocking its
- * thread. Only that thread uses the table. A path's hash picks a set of WAYS entries. A path that
- * isn't in its set replaces the least recently used entry there.
+/* Only the bucket's thread uses the pager's table of open files. A path's hash picks a set of WAYS
+ * entries. A path that isn't in its set replaces the least recently used entry there.
  *
- * A job is a read in another thread. A handle that is lent to one is never closed or replaced. If
- * its file is closed meanwhile (files_close), as after a replacement, the entry only loses its
- * path, so that no lookup finds it, and the last job's return closes it. */
+ * A handle that is lent to a job is never closed or replaced. If its file is closed meanwhile
+ * (files_close), as after a replacement, the entry only loses its path, so that no lookup finds it,
+ * and the last job's return closes it. */
 #include "bucketd/core/pager/files.h"
 
 #include <stdlib.h>

@@ -36,7 +36,6 @@
 /* Asking for a closed file's size reads this much of it: its header. */
 #define HEADER_BYTES 4096u
 
-/* A range of a file that an attempt has missed. */
 struct extent {
     char path[PAGED_PATH_MAX];
     uint64_t hash; /* the hash of the path */
@@ -46,7 +45,6 @@ struct extent {
     bool used; /* The current attempt has used it, so the next one may need it again. */
     struct paged_file *lender; /* the owner of the job's handle; NULL if the job opens the file */
 
-    /* The job's results. */
     struct buf bytes;
     enum err err;
     bool opened;         /* If false, `err` is the error of opening. */

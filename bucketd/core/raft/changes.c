@@ -118,8 +118,8 @@ static bool has_caught_up(const struct raft *raft, struct peer *peer, uint64_t n
     return false;
 }
 
-/* With two voters, a failure of either one would stop the bucket. So a sole voter waits for two
- * learners, unless both the configured and the target number of replicas are two. */
+/* A failure of either of two voters would stop the bucket. So a sole voter waits for two learners,
+ * unless both the configured and the target number of replicas are two. */
 static uint32_t newcomers_needed(const struct raft *raft)
 {
     bool pair = raft->config.wal.replica_count == 2 && raft->wanted.count == 2;

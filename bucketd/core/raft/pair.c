@@ -6,10 +6,7 @@
  *
  * That is safe only if the two were still the voters when the log was lost. So a third voter gets
  * the CONFIG that names it only after both of them: it can't commit anything with one of the two
- * while the other still takes itself for one of a pair.
- *
- * A voter is a node together with a disk id, and peers report their disks in heartbeats. A voter
- * that joins gets the index of that CONFIG as its `generation`. */
+ * while the other still takes itself for one of a pair. */
 #include "bucketd/core/raft/internal.h"
 
 static bool is_of_two(const struct raft *raft);
@@ -100,7 +97,6 @@ static bool is_of_two(const struct raft *raft)
     return raft->config.wal.replica_count == 2;
 }
 
-/* Returns NULL if the node isn't a peer, as for this replica itself. */
 static const struct peer *peer_of(const struct raft *raft, uint32_t node)
 {
     for (uint32_t i = 0; i < raft->peer_count; i++) {

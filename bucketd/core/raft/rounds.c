@@ -10,9 +10,8 @@
  * is what the usual round takes beyond the quickest one. The quickest one shows the distance
  * between the nodes, over which several rounds may be on their way. No safety rests on any of this.
  *
- * The newest round has the entries after `before_idx`, up to `end_idx`. One round at a time is
- * timed, from its beginning to its commit: `least_ns` is the minimum, and `usual_ns` a moving
- * average. */
+ * One round at a time is timed, from its beginning to its commit: `least_ns` is the minimum, and
+ * `usual_ns` a moving average. */
 #include "bucketd/core/raft/internal.h"
 
 /* No wait is longer than WAIT_NS_MAX. Rule 1 waits at most QUEUED_TIMES the time in queues, plus
@@ -42,7 +41,6 @@ static uint64_t queued_ns(const struct rounds *rounds)
     return rounds->usual_ns - rounds->least_ns;
 }
 
-/* The newest round has been committed just now. */
 static void end_round(struct rounds *rounds, uint64_t last_idx, uint64_t now)
 {
     rounds->state = ROUND_ENDED;

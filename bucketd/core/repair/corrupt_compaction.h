@@ -1,4 +1,4 @@
-/* This compaction takes erased content out of a damaged segment that no other replica can repair.
+/* Takes erased content out of a damaged segment that no other replica can repair.
  *
  * The file is copied batch by batch. Whole records are copied or emptied, and the damaged bytes
  * between them are copied unchanged. All that could be read can therefore still be read, and the

@@ -1,7 +1,7 @@
 /* Drives the passes of compaction. reclaim.h says what each carries out.
  *
- * reclaim_timing.c says when a pass is due. The current merge of runs first completes its file,
- * which it would otherwise lose. The phases of a pass are:
+ * The current merge of runs first completes its file, which it would otherwise lose. The phases of
+ * a pass are:
  *
  *   LEAVE -> RUNS -> for each segment: PLAN [-> EMPTY -> RELEASE] -> NOTE
  *
@@ -42,8 +42,7 @@
 #define WAIT_NS     1000000U
 /* A pass without erasures leaves the newest segment only if that is at least 1/LEFT_PART full. */
 #define LEFT_PART 16U
-/* A checkpoint comes after this many events of `$deletions`. It is a pass with only NOTE, which
- * keeps short what a start must read of that stream. */
+/* A checkpoint (reclaim.h) comes after this many events of `$deletions`. */
 #define CHECKPOINT_EVENTS 8192U
 
 static void begin_pass(struct reclaim *reclaim);
@@ -93,7 +92,6 @@ void reclaim_release(struct reclaim *reclaim)
     buf_release(&reclaim->open);
 }
 
-/* deletions->newer counts the logged deletions since the last pass began. */
 uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
 {
     const struct deletions *deletions = reclaim->config.deletions;
@@ -508,8 +506,7 @@ static void place(struct reclaim *reclaim, uint64_t now)
     start(reclaim, RECLAIM_RELEASE);
 }
 
-/* The pass goes on with the other segments. On a full disk, those that keep little may still find
- * room. */
+/* Segments that keep little may still find room on a full disk, so the pass goes on. */
 static void fail_segment(struct reclaim *reclaim, enum err err)
 {
     log_event(reclaim->config.env->log, retry_warns(&reclaim->retry, err) ? LOG_WARN : LOG_DEBUG,

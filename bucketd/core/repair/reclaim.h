@@ -85,8 +85,8 @@ struct reclaim {
     uint64_t checkpointed;          /* events of `$deletions` since the last full pass */
     uint64_t segments, freed_bytes; /* totals of the rewritten segments */
     uint64_t began_ns;              /* when the last pass began */
-    uint64_t busy_since_ns;         /* since when passes have left no gap; UINT64_MAX after one */
-    uint64_t yields_until_ns;       /* Until then, the next pass waits for merges that are due. */
+    uint64_t busy_since_ns;         /* when the gapless passes began; UINT64_MAX after a gap */
+    uint64_t yields_until_ns;       /* The next pass waits until then for merges that are due. */
     bool lacks_room;
     struct retry retry; /* the backoff after a pass that the disk has failed */
     bool has_failed;    /* The last pass failed, so the next one's scope is the whole log. */

@@ -45,8 +45,7 @@ static void announce(const struct reclaim *reclaim, struct disk *disk)
 
 static enum err note(struct reclaim *reclaim, struct disk *disk)
 {
-    /* Quarantined logs may have erased content too. They go only if this replica is intact, and the
-     * pass fails otherwise. */
+    /* Quarantined logs go only if this replica is intact, and the pass fails otherwise. */
     enum err err = reclaim->removes_aside ? aside_remove_logs(disk, reclaim->is_whole) : ERR_OK;
     if (err == ERR_OK)
         err = rewrite_remove(disk); /* An earlier try may have failed. */

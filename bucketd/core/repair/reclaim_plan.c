@@ -1,6 +1,5 @@
-/* Lists the deleted events of one segment, by a walk over the streams in its index. It runs in the
- * bucket's thread, in small steps. A random sample of the trimmed events lets the caller estimate
- * what a rewrite would free.
+/* Lists the deleted events of one segment, by a walk over the streams in its index. A random sample
+ * of the trimmed events lets the caller estimate what a rewrite would free.
  *
  * A stream's deleted events are a prefix of its versions, and single versions that were erased by
  * id. The prefix ends at the greater of the erased bound and the stream's first version after

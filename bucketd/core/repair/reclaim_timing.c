@@ -1,7 +1,5 @@
-/* Decides when the next pass of compaction begins.
- *
- * A new deletion makes a pass due after half of `within_ns`, which leaves the other half for the
- * work. A pass is due at once when the tables of deletions are half full.
+/* A new deletion makes a pass of compaction due after half of `within_ns`, which leaves the other
+ * half for the work. A pass is due at once when the tables of deletions are half full.
  *
  * The sorted runs are merged only between passes. Once passes have followed each other without a
  * gap for all of `within_ns`, each leaves a pause for the merges that are due. That costs no

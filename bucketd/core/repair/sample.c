@@ -1,7 +1,6 @@
-/* The sample names the next event that it wants in advance, so the owner looks up only those
- * offsets. When it is full, it keeps a random one of each pair. The estimate reads the header of
- * each sampled record, skips those that an earlier compaction has emptied, and multiplies the sum
- * of the lengths by the stride. */
+/* The sample of trimmed events names the next event that it wants in advance, so the owner looks up
+ * only those offsets. The estimate reads the header of each sampled record, skips those that an
+ * earlier compaction has emptied, and multiplies the sum of the lengths by the stride. */
 #include "bucketd/core/repair/sample.h"
 
 #include <xxhash.h>

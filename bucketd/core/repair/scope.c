@@ -1,9 +1,6 @@
 /* Finds a scope: list_stream does step 1 of scope.h if the caller asks for it, and follow_stream
- * step 2.
- *
- * Each call makes one index lookup, so that the bucket's thread can rest between them. The scope
- * changes only after a lookup has succeeded, so one that must wait for the disk is repeated. Any
- * other failure zeroes the scope, which makes it the whole log. */
+ * step 2. The scope changes only after a lookup has succeeded, so one that must wait for the disk
+ * is repeated. */
 #include "bucketd/core/repair/scope.h"
 
 #define NEWEST UINT64_MAX

@@ -1,6 +1,6 @@
-/* Rewrites one sealed segment, in background jobs. The deleted events in the caller's `plan` are
- * *emptied*: each keeps its header, and loses its content. `minds_cuts` makes settled prepares and
- * truncated entries a reason to rewrite, and `minds_tags` any newly trimmed event.
+/* Rewrites one sealed segment, in background jobs. The deleted events in `plan` are *emptied* of
+ * their content. `minds_cuts` makes settled prepares and truncated entries a reason to rewrite, and
+ * `minds_tags` any newly trimmed event.
  *
  * 1. open_old decides from the footer and the plan: write at once, look first, or leave the file.
  * 2. A look reads the entries until one would lose content, and then begins to write from the

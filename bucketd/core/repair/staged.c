@@ -1,5 +1,4 @@
-/* Exchanges a segment's files so that a crash leaves either all old ones or all new ones. The new
- * files are complete and synced in REWRITE_DIR before this begins.
+/* Exchanges a segment's files so that a crash leaves either all old ones or all new ones.
  *
  * 1. Each new file moves from REWRITE_DIR into the segment's directory, with the ending STAGED.
  * 2. The old index files are removed.
@@ -107,7 +106,6 @@ enum err staged_remove_index(struct disk *disk, const char *dir)
     return err == ERR_OK ? disk->ops->sync_dir(disk, dir) : err;
 }
 
-/* Completes the exchange if the last file is staged, and otherwise undoes it. */
 static enum err recover_segment(struct disk *disk, uint64_t segment)
 {
     char dir[32], path[PATH_BYTES];

@@ -103,7 +103,6 @@ void unreadable_add(struct unreadable *unreadable, uint64_t from, uint64_t to)
     BUF_PUSH(struct stretch, &unreadable->stretches, ((struct stretch){from, to}));
 }
 
-/* Steps 1 to 3. */
 enum err unreadable_name(struct unreadable *unreadable, struct index *index,
                          const struct wal_config *config, uint64_t whole)
 {
@@ -126,8 +125,7 @@ enum err unreadable_name(struct unreadable *unreadable, struct index *index,
     return named > 0 ? find_terms(unreadable, index) : ERR_OK;
 }
 
-/* `bytes` is a copy of the stretch, which lies at place.from..place.to - 1 in the old file, and at
- * place.new_from in the new one. An event reaches to the next one, or to the stretch's end. */
+/* An event reaches to the next one, or to the stretch's end. */
 void unreadable_erase(const struct unreadable *unreadable, const struct erasures *plan,
                       struct moved place, uint8_t *bytes)
 {

@@ -96,9 +96,9 @@ static void on_name(void *ctx, const char *name)
     run_add_file(last, file);
 }
 
-/* Without a stamp in segments/erased, all erasures wait, and compaction visits every run. A run
- * with a stamp may then lack content that this log keeps. It stays if an older version has stamped
- * it, so that an upgrade rebuilds nothing, or if it may be the only copy of lost events. */
+/* All erasures wait while segments/erased has no stamp, and compaction visits every run. A run with
+ * a stamp may then lack content that this log keeps. It stays if an older version has stamped it,
+ * so that an upgrade rebuilds nothing, or if it may be the only copy of lost events. */
 static bool has_stamp(const struct runs *runs, const struct run_header *header)
 {
     if (!header->has_copies || header->stamp == runs->stamp)
@@ -123,9 +123,8 @@ static bool fits(const struct found *found, const struct run_file *file)
            has_chain(segments, header);
 }
 
-/* In a bucket without other replicas, a run may be the only copy of a lost segment's events, which
- * `restore --accept-loss` takes from there. So a segment that can't be read is no reason to drop a
- * run. */
+/* A sole replica's run may be the only copy of a lost segment's events, which `restore
+ * --accept-loss` takes from there. So a segment that can't be read is no reason to drop a run. */
 static bool keeps_unproven(const struct segments *segments)
 {
     return !wal_config_replicated(wal_settings(segments->config.wal));

@@ -2,10 +2,7 @@
  *   1. reads the slot, and replaces each erased event's copy by one without content;
  *   2. drops all items of the slot if the result doesn't fit, so that readers use the segments;
  *   3. pads the slot to its old length with zeros, and writes it back.
- * A slot never moves, so the directory stays valid. A torn write fails the slot's checksum, and the
- * run is then rebuilt.
- *
- * When all erasures are done, run_erase_stamp writes the new stamp into the files' headers. */
+ * A torn write fails the slot's checksum, and the run is then rebuilt. */
 #include "bucketd/core/runs/erase.h"
 
 #include "bucketd/core/log/event.h"
@@ -191,7 +188,6 @@ static enum err empty_items(struct erasing *erasing, struct stream_record *recor
     for (uint64_t version = record->next - record->count; version < record->next; version++) {
         const size_t len = stream_record_item_len(item);
         struct event_read event;
-        /* An address begins with 0, and has no content. A copy begins with its length. */
         if (load_u32(item) == 0 ||
             !erasures_have(&erasing->batch->set, record->partition, record->name, version)) {
             buf_append(kept, item, len);

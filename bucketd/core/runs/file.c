@@ -1,5 +1,4 @@
-/* Reads a run's file. Lookups read single slots, and merges and checks read them in order, through
- * a run_reader.
+/* Reads a run's file.
  *
  * The directory has two levels. The first hash of each page stays in memory, and is searched by
  * bisection. A page is searched by interpolation. Each page is validated when it is read: its

@@ -1,5 +1,4 @@
-/* Asserts the invariants that runs.h lists, for the simulators. Also, only the newest output may be
- * without a file.
+/* Asserts the invariants that runs.h lists, for the simulators.
  *
  * The cost is a few comparisons for each run, because run_add_file has already asserted that a
  * run's files have no gaps. */

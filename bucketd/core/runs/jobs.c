@@ -318,7 +318,7 @@ static enum err choose_merge(struct runs *runs)
     }
     if (choice.action == MERGE_BEGIN)
         runs_begin_merge(runs, choice.from, choice.to);
-    /* After a start, the index of a segment that the merge needs may not be in files yet. */
+    /* A segment's index that the merge needs may not be in files yet after a start. */
     const bool is_ready = runs->output_count > 0 && log.segments >= runs_merged_segments(runs);
     return is_ready ? ERR_OK : ERR_NOTFOUND;
 }

@@ -46,7 +46,6 @@ static uint64_t bytes_read(const struct run_merge *merge)
     return bytes;
 }
 
-/* Begins the next file of the newest output, at the hash where the last one has ended. */
 struct run_merge *run_merge_new(const struct runs *runs, const struct run_settings *settings)
 {
     const struct segments *segments = runs->segments;

@@ -4,9 +4,7 @@
  * over older runs for as long as count_due finds them too narrow for their place. No merge reaches
  * into an unfinished one (first_free_run), so outputs never overlap.
  *
- * `log.segments` counts the sealed segments that no run covers yet. A choice is a range of
- * segments, from..to - 1. runs_end is the end of the complete runs, and runs_merged_segments the
- * number of new segments in an unfinished small merge. */
+ * A choice is a range of segments, from..to - 1. */
 #include "bucketd/core/runs/policy.h"
 
 /* A merge starts at MERGE_SEGMENTS uncovered segments, and each run is RUN_RATIO times as wide as
@@ -99,7 +97,6 @@ static bool may_cover(const struct runs *runs, uint64_t to)
     return runs->count < RUNS_MAX - 1;
 }
 
-/* The merge has the runs from `first` on. It takes in older ones as long as they are due. */
 static struct merge_choice widen(const struct runs *runs, uint32_t first, uint64_t to,
                                  uint64_t narrow)
 {

@@ -27,7 +27,7 @@
 
 #define MERGE_POLICY_MANY_SEGMENTS 16U
 
-/* What the policy knows of the log. */
+/* The state of the log, as far as the policy needs it. */
 struct merge_candidates {
     /* The segments behind the runs that can be merged now. Counting may stop at
      * MERGE_POLICY_MANY_SEGMENTS. */

@@ -58,7 +58,6 @@ void runs_release(struct runs *runs)
 
 /* --- lookups --- */
 
-/* Returns the output that ends at this segment if it has this hash already, or else NULL. */
 static struct run *find_output(struct runs *runs, uint64_t to, uint32_t hash)
 {
     for (struct run *run = runs->outputs; run < runs->outputs + runs->output_count; run++) {
@@ -118,7 +117,6 @@ enum err runs_search(struct runs *runs, struct run_search *search, uint64_t vers
     }
 }
 
-/* Adds a hit to the search if the run has the stream. */
 static enum err look_into(struct runs *runs, struct run_search *search, struct run *run)
 {
     struct run_file *file = run_file_at(run, run_find_file(run, search->hash));
@@ -193,8 +191,6 @@ enum err runs_unpack(struct runs *runs, struct run_search *search, const struct 
         (void *)buf_extend(&search->addresses, record.count * sizeof *addresses);
     for (uint32_t i = 0, at = 0; i < record.count; i++) {
         memcpy(&addresses[i], search->items.ptr + at, sizeof *addresses);
-        /* An address begins with 0, and gives an offset in its segment. A copy begins with its
-         * length, and gets its offset in `items`. */
         offsets[i] = addresses[i].zero == 0 ? addresses[i].offset : at;
         at += (uint32_t)stream_record_item_len(search->items.ptr + at);
     }

@@ -28,7 +28,7 @@
 
 /* An unfinished merge has up to a dozen input runs. The limit allows for three such merges. */
 #define RUNS_MAX 40U
-/* At most this many merges are unfinished at a time. */
+/* The limit of unfinished merges. */
 #define RUN_MERGES_MAX 6U
 /* One merge reads at most this many segments from the log. */
 #define RUNS_MERGED_SEGMENTS_MAX 3U

@@ -12,7 +12,7 @@
 #include "bucketd/core/runs/file.h"
 
 #define WINDOW_BYTES (256U << 10)
-/* Up to this gap, copying the bytes between two events costs less than a further read. */
+/* Copying a gap of up to this size between two events costs less than a further read. */
 #define GAP_BYTES_MAX (8U << 10)
 /* Copies lie in the order of the file, so they are prefetched this many events ahead. */
 #define EXPECTED_AHEAD 8U
@@ -207,8 +207,7 @@ static enum err copy_events(struct sorter *sorter, struct disk *disk, struct fil
     return done == count ? ERR_OK : ERR_AGAIN;
 }
 
-/* Verifies the record's CRC, and then replaces that by its length. An address begins with 0
- * instead, which tells the two kinds of items apart. */
+/* Verifies the record's CRC, and then replaces that by its length (format.h). */
 static void copy_event(struct sorter *sorter, uint32_t base, struct sorted_event *event,
                        struct span bytes)
 {

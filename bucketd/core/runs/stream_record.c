@@ -139,8 +139,7 @@ void stream_record_write(struct buf *out, const struct stream_record *record)
     buf_append_span(out, stored);
 }
 
-/* An item is a struct run_address, which begins with 0, or a copy, which begins with its length. No
- * copy is shorter than an address. */
+/* No copy is shorter than an address. */
 static bool are_whole(struct span items, uint32_t count)
 {
     for (; count > 0; count--) {

@@ -1,9 +1,8 @@
 /* Yields all events of a bucket, the last stored one first, for searches.
  *
  * The source takes the parts from the last to the first, and `cursor.i` is the current one. Within
- * a part, it merges the partitions' lists of offsets in descending order (merged.h). So it yields
- * each indexed event once, and nothing of a corrupt stretch. It doesn't test for commits: its
- * caller starts it at a committed event. */
+ * a part, it merges the partitions' lists of offsets in descending order (merged.h). It doesn't
+ * test for commits: its caller starts it at a committed event. */
 #include "bucketd/core/scan/backwards.h"
 
 #include "bucketd/core/scan/fetch.h"

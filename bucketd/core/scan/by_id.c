@@ -10,7 +10,7 @@
  * page or filter without the hash, and never by what an offset leads to.
  *
  * Tables are used only while corruption has split no segment (`holed`), so their segment numbers
- * are also indexes of parts. The parts below query.from are known not to have the id. */
+ * are also indexes of parts. */
 #include "bucketd/core/scan/by_id.h"
 
 #include "bucketd/core/index/format.h"

@@ -54,7 +54,6 @@ struct item {
     struct stretches stretches;
 };
 
-/* One call of candidates_find. */
 struct walk {
     struct scans *scans;
     struct candidates *candidates;

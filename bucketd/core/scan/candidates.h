@@ -30,7 +30,7 @@ struct candidates {
 
     bool has_lists;     /* The next two fields are for the part of gap_to, in this step. */
     uint32_t begun;     /* The search has looked at the items below this one. */
-    struct merge heads; /* those of them that may have further candidates, by their heads */
+    struct merge heads; /* the items that may have further candidates, by their heads */
 };
 
 struct candidate_search {

@@ -5,9 +5,9 @@
  *    verified. The bytes come from the log's tail in memory, or from the pager.
  * 3. If the pager must read, plan_read widens the read to the next wanted events that lie close by.
  *
- * Guarantees: no event is returned whose checksum wasn't verified. An erased event's content is
- * hidden until compaction removes it. A record that can't be read is reported through on_damage, so
- * that it gets repaired. No read goes beyond the durable end of a segment. */
+ * Guarantees: no event is returned whose checksum wasn't verified. A record that can't be read is
+ * reported through on_damage, so that it gets repaired. No read goes beyond the durable end of a
+ * segment. */
 #include "bucketd/core/scan/fetch.h"
 
 #include "bucketd/core/log/event.h"
@@ -24,7 +24,6 @@
 
 _Static_assert(SOURCE_BATCH_MAX <= CURSOR_EXPECTED_MAX, "a whole batch is expected");
 
-/* The read of one event, together with those of the next `count` that lie close to it. */
 struct plan {
     struct page_planner planner; /* plan_read casts this first member to the struct. */
     struct scans *scans;

@@ -1,5 +1,4 @@
-/* Asserts the invariants that scan.h and reader.h list. The simulators call this after each turn,
- * for every read that waits for the disk or rests. Production builds don't call it. */
+/* Asserts the invariants that scan.h and reader.h list, for the simulators. */
 #include "bucketd/core/scan/reader.h"
 
 #include "bucketd/core/scan/seek.h"

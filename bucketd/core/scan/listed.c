@@ -1,6 +1,5 @@
-/* Translates the numbers of a partition's or a stream's events into offsets. A `listing` has the
- * lookups in which the two differ. A part's index lists the offsets of part_count numbers from
- * part_first on, in ascending order.
+/* Translates the numbers of a partition's or a stream's events into offsets. A part's index lists
+ * the offsets of part_count numbers from part_first on, in ascending order.
  *
  * A seek finds the part with the current number, and copies the next few offsets into the source's
  * cursor, never beyond the part or the range. If the part's index files are corrupt, the index is

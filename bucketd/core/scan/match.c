@@ -10,10 +10,7 @@
  *
  * ERR_NOTFOUND lets the append pass, so it is returned only if the whole range was ruled out. A
  * spent budget gives ERR_FAR, and netd then reads the range itself. A corrupt event, or a corrupt
- * end of the log, gives an error.
- *
- * The budget limits both the CPU work (`cost`) and the reads of files. One read of each lookup
- * table of tags is free. */
+ * end of the log, gives an error. */
 #include "bucketd/core/scan/match.h"
 
 #include "bucketd/core/scan/partition.h"

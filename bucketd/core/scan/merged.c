@@ -3,9 +3,7 @@
  *
  * A heap holds the next offset of each list that isn't used up. Its top is therefore the next event
  * in the log, or with `reverse` the previous one. Each event is taken exactly once, and no event is
- * read for that.
- *
- * ERR_CHANGED means that a corrupt index was rebuilt, so the caller starts over. */
+ * read for that. */
 #include "bucketd/core/scan/merged.h"
 
 #include <stdlib.h>

@@ -59,7 +59,6 @@ void ordered_set_range(struct source *source, uint64_t from, uint64_t to, bool r
     source->passed = 0;
 }
 
-/* Finds the current event among the old or the other events, and prepares the fetcher. */
 static enum err seek(struct scans *scans, struct fetcher *fetcher, struct source *source,
                      uint64_t count)
 {

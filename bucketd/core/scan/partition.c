@@ -4,12 +4,8 @@
  * an upper bound for its part. The parts below that are asked from the newest to the oldest, until
  * one begins at or before the sequence. listed.c then takes the offsets from that part's list.
  *
- * Sequences have no gaps, so each one below the watermark was stored. If no part has it, or its
- * offset leads to another event, the result is ERR_CORRUPT, never ERR_NOTFOUND.
- *
- * With `end_unknown`, a read beyond the watermark fails too. A filter skips by the `skip_`
- * functions: to the next stretch with one of its event types, or to a place or an event that the
- * indexes propose. A NULL place skips all the rest. */
+ * An offset that leads to another event gives ERR_CORRUPT. With `end_unknown`, a read beyond the
+ * watermark fails too. */
 #include "bucketd/core/scan/partition.h"
 
 #include "bucketd/core/scan/listed.h"
@@ -63,7 +59,6 @@ static enum err find_sequence(struct scans *scans, struct fetcher *fetcher, stru
     return err;
 }
 
-/* Moves the cursor to the newest part before `below` that begins at or before the sequence. */
 static enum err find_sequence_below(struct scans *scans, struct source *source, uint32_t below)
 {
     struct source_cursor *cursor = &source->cursor;

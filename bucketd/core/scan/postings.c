@@ -1,6 +1,5 @@
-/* Translates between places in the log and sequences of partitions. A list of postings ascends, and
- * its events have consecutive sequences from first_seq on. So a binary search for an offset gives a
- * sequence.
+/* Translates between places in the log and sequences of partitions. A list's events have
+ * consecutive sequences, so a binary search for an offset gives a sequence.
  *
  * Sequences have no gaps in an intact log. That is how postings_check_seam proves that a corrupt
  * stretch between two parts hides no event: each partition's first sequence after it has its
@@ -106,7 +105,6 @@ static enum err guess_next_part(struct scans *scans, uint32_t part, uint32_t par
     return ERR_OK;
 }
 
-/* Finds the part that has this sequence. */
 static enum err find_part(struct scans *scans, uint32_t partition, uint64_t sequence,
                           uint32_t *ret_part)
 {

@@ -193,8 +193,7 @@ enum err reader_next(struct scans *scans, struct reader *reader, struct event_vi
     }
 }
 
-/* Moves the source to the next event that must be read, and puts its offset into the cursor.
- * Returns as reader_next does, or ERR_CHANGED. */
+/* Step 1. Returns as reader_next does, or ERR_CHANGED. */
 static enum err advance(struct scans *scans, struct reader *reader)
 {
     struct source *source = &reader->source;
@@ -423,7 +422,6 @@ static bool is_wanted(struct reader *reader, const struct event_view *event)
     return wanted;
 }
 
-/* Returns the cost of reading the event and comparing it with the filter. */
 static uint64_t cost_of(const struct filter *filter, const struct event_view *event)
 {
     return FILTER_COST_EVENT + event->metadata.len + event->payload.len + event->tags.len +
@@ -474,7 +472,6 @@ enum err reader_find(struct scans *scans, struct reader *reader, const struct uu
     return err == ERR_OK ? by_id_find(scans, &reader->fetcher, query, ret_event) : err;
 }
 
-/* The first event is the one with the lowest offset among the partitions' first ones. */
 enum err reader_read_first(struct scans *scans, struct reader *reader, uint64_t segment,
                            struct event_view *ret_event)
 {

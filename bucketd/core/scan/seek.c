@@ -1,5 +1,4 @@
-/* Finds a position by binary search. Only an event's own record has its position, so each
- * comparison reads an event. A search does this:
+/* Finds a position by binary search. A search does this:
  *
  * 1. It takes the closest seek points from the caller's bracket and the bucket's cache. A client
  *    that pages through the log starts where its last chunk has ended, so this is often enough.

@@ -142,7 +142,6 @@ static inline void source_restart(struct source *source)
     cursor->named = cursor->count = cursor->at = cursor->later_count = 0;
 }
 
-/* Returns true if the source has passed the last wanted number. */
 static inline bool source_is_over(const struct source *source)
 {
     return source->wrapped ||
@@ -156,7 +155,6 @@ static inline bool source_has_left(const struct source *source, uint64_t number)
                            : source->at <= number && number <= source->end;
 }
 
-/* Returns true if the cursor lacks the current event's offset. */
 static inline bool source_must_seek(const struct source *source)
 {
     return source->cursor.at == source->cursor.count;

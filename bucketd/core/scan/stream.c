@@ -10,8 +10,7 @@
  *    segments.
  *
  * Runs are derived data. If one fails, or an item leads to another event, the source sets
- * avoids_runs, and starts over with the indexes alone. Versions have no gaps, so a version that is
- * missing between the stream's ends gives ERR_CORRUPT, never ERR_NOTFOUND.
+ * avoids_runs, and starts over with the indexes alone.
  *
  * The runs cover the first search->covered segments, and in them the versions below
  * `covered_versions`. */

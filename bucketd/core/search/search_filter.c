@@ -146,7 +146,6 @@ static void take(struct search_filter *filter, const struct event_view *event, u
     filter->count++;
 }
 
-/* Returns the key's tally, and adds one if there is none. */
 static struct tally *find_tally(struct search_filter *filter, struct span key)
 {
     size_t cell = name_hash(filter->hash_seed, key) % CELLS;

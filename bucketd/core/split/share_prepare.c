@@ -1,5 +1,4 @@
-/* A child gets the prepare's keys and acknowledgements that lie in its partitions, with all other
- * fields unchanged. */
+/* Filters a prepare's keys and acknowledgements for a child. All other fields stay. */
 #include "bucketd/core/split/share_prepare.h"
 
 #include "common/partition_map.h"

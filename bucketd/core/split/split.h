@@ -1,8 +1,5 @@
 /* A bucket's roles in a split, which builds more buckets (children) from the present ones (parents)
- * while the store runs. A child's replicas are *staged* until the switch: they serve no clients,
- * and only one, the *divider*, may lead. Each log has a *step*, a counter that *fences* it against
- * writes while it is odd. The log of SPLIT_BUCKET decides on the plan and the steps, at the request
- * of a netd, the coordinator. proto/split.h has the protocol.
+ * while the store runs. proto/split.h has the protocol and its terms, and netd coordinates it.
  *
  *   steps.c    A parent's leader copies committed steps into its log. The leader of SPLIT_BUCKET
  *              also takes the coordinator's changes, and its replicas tell netd what is committed.

@@ -1,8 +1,7 @@
 /* Judges how far a staged replica is, and tells each change to netd.
  *
  * The stages are COPYING, NEAR (in sync, and moments behind the parent), READY (it would also
- * restart quickly, and its merges have caught up) and FAILED. `closed_step` is the last fence up to
- * which the divider has committed everything.
+ * restart quickly, and its merges have caught up) and FAILED.
  *
  * Reads are slow until merges have covered the copied segments with sorted runs and lookup tables,
  * so READY waits for that, from when netd says with `is_near` that the copy is complete everywhere.

@@ -1,8 +1,5 @@
 /* Writes the plans and the steps of a split into the log of an old bucket (a parent).
  *
- * A *plan* names the new buckets and their nodes. A log's step only rises. SPLIT_STEP_SWITCHED
- * fences the log for good, and puts the new buckets in service.
- *
  * Only the leader of SPLIT_BUCKET decides, at the request of netd's coordinator. It checks each
  * change against the end of its log, uncommitted entries included. So a cancel lies at an even
  * step, a fence after an open plan, and a switch directly after the fence for which the coordinator

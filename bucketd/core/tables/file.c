@@ -4,8 +4,7 @@
  * Every section is verified before it is used:
  * 1. Opening checks the header's CRC and the file's size, then the CRCs of the directory and the
  *    filter.
- * 2. Each read of a page checks its CRC, its count, and that it begins with its fence. The CRC is
- *    salted with the table's id and the page's offset, so a page from elsewhere fails.
+ * 2. Each read of a page checks its CRC, its count, and that it begins with its fence.
  * 3. table_reader_next, which merges and background checks use, also verifies that a lookup would
  *    find each entry. */
 #include "bucketd/core/tables/file.h"

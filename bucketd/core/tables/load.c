@@ -1,10 +1,6 @@
 /* Turns the keys in a sealed segment's index files into the entries of a lookup table. The index
- * yields its keys in ascending order of their hashes, so the entries need no sorting.
- *
- * An entry has 48 bits of the hash, and an event's offset. A group of more than TABLE_GROUP_MAX
- * collapses into one entry without an offset, which sends a lookup to the segment's own index.
- * Either way every key of the segment has an entry, which is what makes a table's "not here"
- * final. */
+ * yields its keys in ascending order of their hashes, so the entries need no sorting. A group of
+ * more than TABLE_GROUP_MAX collapses into one entry without an offset. */
 #include "bucketd/core/tables/load.h"
 
 #include "bucketd/core/index/ids.h"

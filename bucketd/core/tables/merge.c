@@ -148,7 +148,6 @@ static void begin_output(struct table_merge *merge)
     snprintf(merge->new_path, sizeof merge->new_path, "%.*s.new", TABLE_PATH_LEN - 5, output->path);
 }
 
-/* Fills one page with whole groups. */
 static enum err fill_page(struct table_merge *merge, struct disk *disk, struct table_page *page)
 {
     struct table_file *output = &merge->output;

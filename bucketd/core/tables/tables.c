@@ -6,11 +6,7 @@
  *
  * A lookup gives ERR_NOTFOUND only by verified data. If a page can't be read, the table is dropped,
  * and ERR_CHANGED sends the caller to the segments' own indexes. A dropped table stays in the list,
- * unused, until no job can be reading it.
- *
- * An entry has 32 bits of the hash, 16 `more`, and an event's offset. A hash that is frequent in a
- * segment has one entry without an offset, so a hit may have none. Offsets count only in the hit's
- * edition of the segment's file. No table is used while the log has a corrupt stretch (`holed`). */
+ * unused, until no job can be reading it. */
 #include "bucketd/core/tables/tables.h"
 
 #include <inttypes.h>

@@ -1,7 +1,6 @@
 /* The marks are in an array that is sorted by point and by time alike, so one bisection serves
- * lookups by either. A new commit appends a mark. A fact from elsewhere, such as an earlier
- * process, is merged, and replaces the marks that it makes needless. Thinning joins neighbours, and
- * always keeps the later time, so no step makes an event older than it is.
+ * lookups by either. A fact from elsewhere, such as an earlier process, is merged, and replaces the
+ * marks that it makes needless.
  *
  * A fact doesn't say how much thinning has already taken from the ages of its events. But they were
  * committed after the previous mark, so that mark's time bounds their error. The errors of

@@ -8,11 +8,8 @@
  * Each setting has one timer. That is in `loads` while the setting is unloaded, and otherwise in
  * `retentions.by_time` or in no heap. retentions_check_invariants asserts that, and the counts.
  *
- * A setting's timer tells the leader when to look at the stream for a trim by age. The trim may
- * instead wait for the stream's next write, or for a consumer group. `evicted_from` is the position
- * of the log's first eviction, or 0, and `inactive` counts the settings with flags. An event or a
- * deletion raises its stream's first version from `first_before` to `first`, and the stream is
- * empty when that is its next version. */
+ * `evicted_from` is the position of the log's first eviction, or 0, and `inactive` counts the
+ * settings with flags. */
 #include "bucketd/core/timers/internal.h"
 
 #include <stdlib.h>

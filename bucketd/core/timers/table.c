@@ -1,9 +1,8 @@
 /* The schedules in a bucket's table of timers, and the table's snapshots, which have timers in the
- * same form as the undo logs. A `slot` is a stream's 128-bit hash.
+ * same form as the undo logs.
  *
- * During a start, `defers_from` is set, and once the table has that many schedules, changes queue
- * in a backlog. While that isn't empty, all changes of schedules pass through it, so they keep the
- * log's order.
+ * While the backlog of a start isn't empty, all changes of schedules pass through it, so they keep
+ * the log's order.
  *
  * `by_time` is a set's heap, in nanoseconds. A change with a `due_ms` of UINT64_MAX ends a
  * schedule. `settings.cache` has the last lookup of a retention setting that was evicted to the
@@ -149,7 +148,6 @@ void timer_table_on_cut(struct timer_table *table, uint64_t from_idx)
     table->settings.cache.next = 0;
 }
 
-/* The newest change is undone first. */
 static void undo(struct timer_table *table, struct timer_set *set, uint64_t from_idx)
 {
     struct buf dead = {0};
@@ -191,7 +189,7 @@ void timer_table_reset_schedules(struct timer_table *table)
     }
 }
 
-/* After the start, each change takes two deferred ones out of the backlog, so that it drains under
+/* Each change after the start takes two deferred ones out of the backlog, so that it drains under
  * any load. */
 static void change_schedule(struct timer_table *table, const struct deferred_change *changed)
 {

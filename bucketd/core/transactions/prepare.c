@@ -12,8 +12,7 @@
  * is checked here, because a committed part can't be refused. The reply waits for the entry's
  * commit.
  *
- * The `proposal` is the lowest position that the prepare may get. A check that returns false has
- * sent the reply, or has left the request waiting. */
+ * A check that returns false has sent the reply, or has left the request waiting. */
 #include "bucketd/core/transactions/transactions.h"
 
 static const char *request_problem(const struct msg_append_req *req);

@@ -79,7 +79,6 @@ static void wake_late(struct transactions *transactions);
 static void wake(struct line *line, struct waiter *waiter);
 static void leave(struct line *line, struct waiter *waiter);
 
-/* Returns true if the hold has been overdue for so long that requests fail instead of waiting. */
 static bool is_stuck(const struct transactions *transactions, const struct hold *hold)
 {
     const struct events *events = transactions->events;

@@ -1,8 +1,7 @@
 /* Measures the ages by which retention trims (the configuration's deletion.rules, and a stream's
  * own MAXAGE), and keeps them in the log.
  *
- * An event's age is the time for which its bucket has been running since the event's commit. Only
- * monotonic clocks measure it, so no wall clock can make a trim early.
+ * Only monotonic clocks measure an age (timers/ages.h), so no wall clock can make a trim early.
  *
  * 1. Every replica notes when it sees the log committed up to each point, as a mark in the table of
  *    ages (timers/ages.h). A failover therefore loses no time.
@@ -64,7 +63,7 @@ static bool has_retention(const struct writer *writer)
            timers->retentions.by_stream.count > timers->settings.inactive;
 }
 
-/* Without retention, a record needs the data format of groups, and a log with positions. */
+/* A record without retention needs the data format of groups, and a log with positions. */
 static bool may_record_plainly(const struct writer *writer, uint64_t now_ms)
 {
     return writer->consumers->ledger->may_have_groups && writer->events->partitions.reached != 0 &&

@@ -1,6 +1,5 @@
-/* Resolves a deletion on the leader: XDEL, DEL, XTRIM, XCFGSET and their like. A deletion is an
- * append of one event to the partition's stream `$deletions` (proto/deletion.h). netd sends what
- * the client asked for (the *ask*), and deletes_check completes the event:
+/* Resolves a deletion on the leader: XDEL, DEL, XTRIM, XCFGSET and their like. netd sends the *ask*
+ * (proto/deletion.h), and deletes_check completes the event:
  *
  * 1. It turns the request into exact versions, against the end of the log. Replicas and later
  *    restarts thus apply the same deletion without deciding anything.
@@ -8,10 +7,7 @@
  *    has any.
  * 3. Deleted events that are pending in consumer groups are acknowledged in the same entry. The
  *    work for that is bounded, and the leader finds any others afterwards (consumers/deleted.c).
- * 4. The result is attached to the event, and described as JSON in its metadata.
- *
- * The event only hides what it deletes. Compaction removes the content later, so a start reads
- * again the deletions that aren't carried out yet (deletes_load.c). */
+ * 4. The result is attached to the event, and described as JSON in its metadata. */
 #include "bucketd/core/write/write.h"
 
 #include "bucketd/core/events/ack_floor.h"

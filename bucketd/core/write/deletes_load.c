@@ -1,9 +1,8 @@
-/* Loads the deletions that compaction hasn't carried out yet, at a start and after a repair. Each
- * partition logs its deletions as *records*, the events of its stream `$deletions`. `done` is what
- * the file segments/erased says is carried out (deletion/erased.h).
+/* Loads the deletions that compaction hasn't carried out yet, at a start and after a repair. A
+ * *record* is an event of `$deletions`.
  *
- * A record that can't be read may erase any earlier event of its partition. Those events are then
- * *withheld* (deletion/deletions.h), up to a sequence that the evidence decides:
+ * If a record can't be read, events are withheld (deletion/deletions.h) up to a sequence that the
+ * evidence decides:
  * - If an index still lists the record, that tells its sequence.
  * - Otherwise the record lies in a *hole*, a corrupt or missing stretch of the log without an
  *   index. The sequence is then the end of the partition's newest gap: its events in holes.
@@ -14,7 +13,6 @@
 #include "common/partition_map.h"
 #include "proto/receipts.h"
 
-/* The state of one partition's load. */
 struct load {
     struct events *events;
     uint32_t slot, partition;

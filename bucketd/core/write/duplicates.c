@@ -13,9 +13,8 @@
  * the segments with later events are searched. Any other id is looked up in the whole log.
  *
  * A *command* is a client's id for one ECOMMIT. The event that records it has a hash of the
- * request, which tells a retry from another request. A deletion is an event too (APPEND_DELETES).
- * For a duplicate, the stored versions, times and positions replace those in the scratch memory,
- * for the reply. */
+ * request, which tells a retry from another request. For a duplicate, the stored versions, times
+ * and positions replace those in the scratch memory, for the reply. */
 #include "bucketd/core/write/write.h"
 
 #include <stdlib.h>

@@ -41,7 +41,7 @@ struct sight {
      * keep_content has copied it. */
     struct span content[CONTENT_PARTS];
     bool may_be_copy;     /* see has_header_of_copy */
-    bool may_be_schedule; /* Its type is SCHEDULED_NAME, also after an import, or is lost. */
+    bool may_be_schedule; /* The type is SCHEDULED_NAME, also after an import, or is lost. */
 };
 
 struct selection {

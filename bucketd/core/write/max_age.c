@@ -31,7 +31,6 @@
 #define SWEEP_REST_EACH_NS 5000U
 #define SWEEP_REST_NS_MIN  (100 * NS_PER_MS)
 
-/* The streams of one partition that one record trims. */
 struct trim_record {
     struct retention_timer *streams[RECORD_STREAMS_MAX];
     uint32_t count;

@@ -1,7 +1,5 @@
-/* Makes the lookups of the queued appends: event ids, streams, and the streams of guards.
- *
- * The results are dropped, so a mistake here costs time, but can't change any reply. The requests
- * aren't validated yet, so nothing here may rely on more than their packing. */
+/* Makes the lookups of the queued appends: event ids, streams, and the streams of guards. The
+ * requests aren't validated yet, so nothing here may rely on more than their packing. */
 #include "bucketd/core/write/read_ahead.h"
 
 #include "proto/request_ids.h"
@@ -10,7 +8,6 @@
 #define APPENDS_MAX 128U
 #define ITEMS_MAX   16U
 
-/* The lookups of one append. */
 struct lookups {
     struct events *events;
     uint32_t items;

@@ -4,9 +4,7 @@
  * the whole stream removes its setting in the same way.
  *
  * A first setting is refused if the bucket has no timer to spare, or if the stream doesn't exist:
- * it has no events, and no consumer group of its own.
- *
- * Appends then apply MAXLEN (events/trims.c), and max_age.c applies MAXAGE. */
+ * it has no events, and no consumer group of its own. */
 #include "bucketd/core/write/write.h"
 
 #include "bucketd/core/events/ack_floor.h"

@@ -6,8 +6,7 @@
  * schedule. A schedule therefore fires exactly once, across crashes and leader changes: either the
  * copy is in the log, or the schedule still waits.
  *
- * After a start, the table of timers first works off its backlog, the changes that recovery has put
- * off. No schedule fires until then, because a later event may have cancelled it. */
+ * No schedule fires while the table has a backlog, because a later event may have cancelled it. */
 #include "bucketd/core/write/write.h"
 
 #include "bucketd/core/log/event.h"

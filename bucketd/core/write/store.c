@@ -5,9 +5,7 @@
  * large, or the disk is full. It keeps enough space free to settle every open prepare. store_events
  * then can't fail. It assigns positions, appends one entry, and updates the indexes and the other
  * derived state at once, so the next append's checks see these events. The entry is synced and
- * committed later, and replies wait for that.
- *
- * Own writes respect the locks of prepared transactions, as appends do (store_await_turn). */
+ * committed later, and replies wait for that. */
 #include "bucketd/core/write/write.h"
 
 #include "common/name_hash.h"

@@ -55,9 +55,9 @@ struct aging {
     uint64_t retains_since_ms; /* 0: this process has had no retention yet */
     uint64_t record_at_ms;     /* when the leader next writes the table into the log */
     uint64_t delay_ms;         /* Some trims are up to this much later than the wall clock says, */
-    uint64_t delayed_until_ms; /* which is reported until then. */
+    uint64_t delayed_until_ms; /* and that delay is reported until this time. */
     int64_t wall_ahead_ms;     /* the wall clock minus this one, at the last jump; 0: unknown */
-    uint64_t returned_ns;      /* what raft_last_return_ns said in the last turn */
+    uint64_t returned_ns;      /* the result of raft_last_return_ns in the last turn */
     bool has_stopped;          /* The last record needs no further try. */
 };
 
