@@ -25,7 +25,7 @@ struct joiner {
     int clients_fd;
     unsigned clients_count;
     uv_work_t attempt;
-    uint64_t attempts; /* those that have ended */
+    uint64_t attempts; /* the attempts that have ended */
     struct buf reply;
     bool is_answered;
 };

@@ -1,7 +1,5 @@
-/* At the end of each iteration of the libuv loop, netd_end_turn sends what has accumulated, and
- * says how long the loop may sleep. While the router delays a frame of appends to gather more, the
- * loop spins instead of sleeping. Once a second, freed heap memory may be returned to the
- * system. */
+/* Drives netd's core from a libuv loop. netd_end_turn says how long the loop may sleep. While the
+ * router delays a frame of appends to gather more, the loop spins instead. */
 #include "netd/loop.h"
 
 #include <malloc.h>

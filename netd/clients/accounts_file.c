@@ -1,11 +1,10 @@
 /* Watches network.users_file by polling its status at netd's ticks, reads it when that has changed,
- * and puts its users in force (accounts.c). source->seen is the status at the last look, and
- * source->read that at the last read.
+ * and puts its users in force (accounts.c).
  *
  * A changed file is read only when two looks in a row agree, so that a half-written one is unlikely
  * to be taken. A file with an error leaves the users as they were. If there are none yet, only the
- * operator, the node's own user, gets in. A transient error, such as a lack of descriptors, is
- * tried again at each look. */
+ * operator gets in. A transient error, such as a lack of descriptors, is tried again at each
+ * look. */
 #include "netd/clients/sockets.h"
 #include "netd/clients/users_file.h"
 

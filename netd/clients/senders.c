@@ -1,6 +1,6 @@
-/* To send many clients' outputs, netd's thread publishes their list by setting `left`, wakes some
- * helpers, and takes part itself. Each thread claims the next output by decrementing `left`. No
- * output is thus sent twice, and a thread that wakes late delays nobody.
+/* netd's thread publishes the list of the clients' outputs by setting `left`, wakes some helpers,
+ * and takes part itself. Each thread claims the next output by decrementing `left`. No output is
+ * thus sent twice, and a thread that wakes late delays nobody.
  *
  * `unsent` counts the outputs that aren't finished, plus 1 for netd's thread. If that thread brings
  * it to 0, it returns at once. Otherwise it waits for `done`, which the helper that reaches 0

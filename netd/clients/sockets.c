@@ -1,6 +1,4 @@
-/* Implements io.h with real TCP sockets. It also reports the faults that keep clients out: a bad
- * users file or certificate, and a lack of connections. Each tick checks whether the certificate or
- * the users file has changed. */
+/* Implements io.h with real TCP sockets. */
 #include "netd/clients/sockets.h"
 
 #include <stdio.h>

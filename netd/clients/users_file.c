@@ -1,7 +1,6 @@
 /* Reads the users file. It must be regular, of bounded size, and not open to other users, and all
  * of that is checked on the open descriptor. A file whose size changes during the read is refused
- * as being written. The text has passwords, so its buffer is wiped. ERR_AGAIN means that opening it
- * may work later, and ERR_CONFIG that it is unusable. */
+ * as being written. The text has passwords, so its buffer is wiped. */
 #include "netd/clients/users_file.h"
 
 #include <errno.h>

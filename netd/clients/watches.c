@@ -1,10 +1,9 @@
 /* A connection's watched streams lie in a hash table, and in a list in the order of their first
- * WATCH. Each has its state at that time, for a later EXEC.
+ * WATCH.
  *
  * The streams of a failed WATCH are noted as "missed". Such a WATCH may have named any number of
  * streams, and may have failed for lack of memory. Only a Bloom filter of bounded size therefore
- * remembers its names. The filter never forgets a name, but may rarely report one that wasn't
- * missed. */
+ * remembers its names. */
 #include "netd/clients/watches.h"
 
 #include <stdlib.h>

@@ -1,10 +1,8 @@
 /* Every PERIOD_MS, a node turns the growth of its counters into rates per 1,000 seconds, and
  * gossips them with its table of readers. A report adds the rates of all live nodes, takes the
- * worst p99, and keeps each reader's latest read. The table is bounded, and drops the reader that
- * was seen longest ago.
+ * worst p99, and keeps each reader's latest read.
  *
- * A *named reader* is a client that reads in the global order with the option READER. now_ms is the
- * event loop's time, and time_ms is Unix time. */
+ * A *named reader* is a client that reads in the global order with the option READER. */
 #include "netd/cluster/activity.h"
 
 #include "proto/groups.h"

@@ -343,7 +343,7 @@ static bool read_entry(const struct msg_join_req *request, const char *ip,
 static bool fits(const struct cluster *cluster, const struct msg_join_req *request, struct buf *why)
 {
     const struct config *config = cluster->config.config;
-    /* After a split, settings with an earlier bucket count keep working. */
+    /* Settings with the bucket count from before a split keep working. */
     const bool is_outgrown =
         cluster->config.format >= DATA_FORMAT_SPLIT && request->bucket_count < config->bucket.count;
     const struct {

@@ -9,7 +9,7 @@
     "and `sierradb restore` all these backups together (\"Disasters\" in the manual)"
 
 struct tally {
-    bool is_first; /* as far as is known here, there never was a leader */
+    bool is_first; /* there never was a leader, as far as is known here */
     uint32_t voters, needed, can_vote;
     uint32_t unreachable, starting;
     uint32_t handicapped;
@@ -121,7 +121,7 @@ static struct tally count_votes(const struct cluster_view *view, const struct vi
         tally.handicapped += r->alive && r->handicap != HANDICAP_NONE;
     }
     tally.needed = tally.is_first ? tally.voters : tally.voters / 2 + 1;
-    /* What is heard of voters that change may be of different times. */
+    /* Reports of voters that change may be of different times. */
     if (view->roster != NULL && is_led && known_voters != bucket->wanted)
         tally.needed = 0;
     return tally;

@@ -219,7 +219,6 @@ struct census cluster_census(struct cluster *cluster)
     return census;
 }
 
-/* Updates the moving average of the speed at which replicas move, for the report's time left. */
 void report_measure_speed(struct cluster *cluster, uint64_t now_ms)
 {
     struct speed *speed = &cluster->speed;

@@ -1,6 +1,5 @@
 /* Spreads what bucket 0 (SPLIT_BUCKET) has committed about a split. A plan's *revision* rises when
- * it is cancelled, switched or replaced. split.words has each node's last gossip about the plan,
- * the step and its progress.
+ * it is cancelled, switched or replaced.
  *
  * A plan comes from the local replica of SPLIT_BUCKET or by gossip. netd offers it to the
  * supervisor, and counts it as stored when that returns it. Gossip carries the plan itself only

@@ -1,8 +1,6 @@
 /* netd's parts in a split, which builds more buckets (children) from the present ones (parents)
- * while the store runs. Bucket 0 commits the *plan*, which names each child's nodes, and the
- * *step*, a counter that fences the parents against writes while it is odd. Each fence is an
- * attempt to switch. Until then a child's replicas are *staged*, and one of them, the *divider*,
- * copies its parent's entries. proto/split.h has the protocol.
+ * while the store runs. proto/split.h has the protocol and its terms. Each fence is an attempt to
+ * switch.
  *
  *   split.c           Keeps the newest plan and step, and passes them between bucket 0's replica,
  *                     the other nodes, the supervisor and the local buckets.
@@ -66,7 +64,7 @@ struct split {
     uint64_t step_ms; /* when that step was first heard */
     /* The highest odd step that still stops this node, or 0, and when it began to. */
     uint64_t fence, fence_ms;
-    bool is_stuck; /* that fence has outlasted any round */
+    bool is_stuck; /* the fence has outlasted any round */
     uint64_t failed_rounds;
     uint32_t late_node;     /* the node that was late in the last failed round */
     uint64_t sent_revision; /* the revision of the plan in the gossip, or 0 */

@@ -1,11 +1,10 @@
-/* Connects this node's staged replicas with the rest of the cluster. A local process's `slot` is
- * the bucket count plus its child's number.
+/* Connects this node's staged replicas with the rest of the cluster.
  *
  * The replicas' Raft messages travel between nodes with an address that names the plan and the
  * child, so that replicas of two plans never meet. A divider's requests for entries become ordinary
  * reads of the parent, for which the router chooses a replica. A local process counts only once it
  * has said that it belongs to the stored plan (has_told): one of a cancelled plan may still be
- * linked. This file also sums up the replicas' progress for the gossip. */
+ * linked. */
 #include <stdlib.h>
 
 #include "common/partition_map.h"
@@ -125,7 +124,6 @@ void staged_tell_step(struct cluster *cluster, bool is_near)
     for (uint32_t child = 0; child < children; child++)
         copying += split->staged[child].divides && split->staged[child].stage < STAGE_NEAR;
     const uint64_t limit = cluster->config.config->cluster.copy_bytes_per_s;
-    /* The share is rounded up, since 0 means that there is no limit. */
     const uint64_t sharers = max_u64(copying, 1);
     const struct msg_split_step step = {.step = split->step,
                                         .plan = split->stored.plan.number,

@@ -6,10 +6,10 @@
 #include "common/assert.h"
 
 struct chain {
-    uint64_t id;          /* as the client has named it */
-    uint64_t links;       /* that were sent to buckets */
-    struct uuid token;    /* its name for the buckets, which no other chain has */
-    uint64_t by_bucket[]; /* those links, for each bucket */
+    uint64_t id;          /* the id that the client has given it */
+    uint64_t links;       /* the number of links sent to buckets */
+    struct uuid token;    /* the chain's unique name for the buckets */
+    uint64_t by_bucket[]; /* the number of those links for each bucket */
 };
 
 static const char skipped[] = "an earlier append of this chain isn't known to be stored";

@@ -7,12 +7,7 @@
  *    partition (proto/deletion.h). The bucket's leader works out which events go.
  * 4. The reply is written when all appends are answered.
  *
- * A command with several streams isn't atomic, and its error says so. EERASE is *bounded* by
- * versions, and its event id follows from its arguments, so a repeat is a duplicate.
- *
- * Of an ask's flags, ACKED spares what a consumer group still needs, ACKNOWLEDGES takes only events
- * that are pending in the group, DEQUEUES moves the stream's start past its leading erased events,
- * and LEADING erases all versions below `number`. */
+ * A command with several streams isn't atomic, and its error says so. */
 #include "common/partition_map.h"
 #include "proto/deletion.h"
 

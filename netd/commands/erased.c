@@ -1,13 +1,8 @@
-/* Handles EERASED, which tells up to which receipt of EERASE the erased content has left all disks
- * and the archive.
+/* Handles EERASED, which tells up to which receipt of EERASE (proto/receipts.h) the erased content
+ * has left all disks and the archive.
  *
  * The result is the lowest progress among the bucket's replicas and its archive, as `sierradb
- * deletions` judges it. It comes from the nodes' last gossip, so it may be a second late.
- *
- * A *receipt* is the index of the erasure's entry in its bucket's log. Dividing buckets renumbers
- * their logs, so receipt_of reports 0 until `divided_idx`, the last erasure from before the
- * division, is gone, also from the bucket's siblings. From then on it adds an offset that lies
- * above all earlier receipts. */
+ * deletions` judges it. It comes from the nodes' last gossip, so it may be a second late. */
 #include "common/partition_map.h"
 #include "netd/commands/command.h"
 #include "proto/archive.h"

@@ -4,11 +4,7 @@
  * own log backwards. The pages of events or streams are merged by time, newest first, and those of
  * event types are added up. The merge stops where some bucket hasn't searched that far back yet.
  * The reply's cursor (args/find.h) says where each bucket goes on, so netd keeps no state between
- * calls. The buckets apply the user's read permissions.
- *
- * A bucket's search goes on before the sequence `need`, and is done if that is 0. A page's `left`
- * is the share still to search, in thousandths, and `reached_ms` the time back to which it has
- * searched. */
+ * calls. The buckets apply the user's read permissions. */
 #include <stdlib.h>
 
 #include "common/assert.h"

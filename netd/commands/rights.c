@@ -20,7 +20,6 @@
 #include "netd/commands/needs.h"
 #include "proto/filter.h"
 
-/* The keys of one command, as they are found. */
 struct keys {
     const struct user *user;
     unsigned right;

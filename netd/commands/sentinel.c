@@ -16,7 +16,6 @@
 #define NUMBER_TEXT_LEN    sizeof "4294967295"
 #define NAME_SHOWN_LEN_MAX 100U
 
-/* The addresses at which one client can reach this node. */
 struct asker {
     const struct client *client;
     char dialled_ip[INET6_ADDRSTRLEN]; /* where its connection has arrived */

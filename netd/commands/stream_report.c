@@ -52,8 +52,7 @@ enum handled stream_report_start(struct request *request, struct args *args)
     return group_start(request, args, start);
 }
 
-/* Versions count from 0 without gaps, so `trimmed` is the stream's first version, and `added` its
- * next one. The radix tree is Redis's, and has no counterpart here. */
+/* The radix tree is Redis's, and has no counterpart here. */
 void stream_report_write_counts(struct buf *out, uint64_t trimmed, uint64_t added)
 {
     resp_named_number(out, "length", added - trimmed);

@@ -38,8 +38,7 @@ static void fill_random(struct netd_env *env, void *to, size_t len)
     }
 }
 
-/* Returns the resident memory without shared pages, or 0 if it is unknown. The second and third
- * fields of statm count these pages. */
+/* The second and third fields of statm count the resident and the shared pages. */
 static uint64_t memory_bytes(struct netd_env *env)
 {
     (void)env;

@@ -1,5 +1,4 @@
-/* The real implementation of struct netd_env, from which netd's core gets clocks and random bytes.
- * It uses a libuv loop and Linux. */
+/* Implements struct netd_env with a libuv loop and Linux. */
 #pragma once
 
 #include <uv.h>

@@ -3,11 +3,7 @@
  *
  * 1. The rows are sorted by transaction id, which gives each interval's end.
  * 2. A sweep over the rows keeps the farthest end among the intervals that have begun. The page may
- *    end after a row exactly if that end is reached there.
- *
- * The result is the last such place within `wanted` rows, or else the first one after them. With
- * awaits_rest, a transaction that lacks events extends beyond the last row, so the result may be
- * 0. */
+ *    end after a row exactly if that end is reached there. */
 #include "netd/order/boundaries.h"
 
 #include <stdlib.h>

@@ -1,8 +1,7 @@
 /* Keeps the sleeping readers' filters in an index of clues (proto/clues.h), so a new event costs
  * one lookup, however many readers sleep.
  *
- * The hub has merged all events below `next`. Later ones have arrived up to `newest`. No event that
- * a reader may want has arrived above its `news`.
+ * No event that a reader may want has arrived above its `news`.
  * 1. A reader falls asleep only if no unmerged event may be for it: reader->news is below `next`.
  * 2. Each arriving event that may be for it raises reader->news, and wakes it.
  * 3. A reader that wakes moves its range up to `next` at once. By 1 and 2, it skips only events

@@ -141,8 +141,6 @@ void live_detach(struct live *live)
     live->stop_at_ms = live->base->now_ms + LINGER_MS;
 }
 
-/* A reader that hasn't kept up gets nothing from before the last deletion, which may have erased
- * those events. */
 uint64_t live_first(const struct live *live, bool has_kept_up)
 {
     return has_kept_up ? live->first : max_u64(live->first, live->deleted);

@@ -100,10 +100,8 @@ void promises_learn(struct promises *promises, uint32_t bucket, uint64_t reached
     keep(promises, bucket, (struct promise){.closed = reached, .last = reached});
 }
 
-/* Returns `position` if the store may have reached it, or else the store's last position before it.
- * Only a single node knows a start_gap; positions that a rollback of its directory has dropped lie
- * there. A page may end just below the event with which the next one begins, so that position isn't
- * in the gap. */
+/* A page may end just below the event with which the next one begins, so that position isn't in the
+ * gap. */
 uint64_t promises_last_reached(const struct promises *promises, uint64_t position)
 {
     const struct start_gap *gap = &promises->gap;
@@ -155,7 +153,6 @@ enum order_step promises_close_all(struct promises *promises, uint64_t position,
     return all;
 }
 
-/* A poll that is under way may have missed an append, so only the next one counts. */
 enum order_step promises_heads(struct promises *promises, struct store_end *end,
                                struct order_waiter *waiter)
 {

@@ -1,11 +1,10 @@
 /* Tracks what this netd knows of the ends of all buckets' logs (docs/internals/replication.md
  * 5.10). The module is pure.
  *
- * A reader may deliver an event only when no bucket can store an earlier one any more. A bucket
- * shows that by a later event. Otherwise its leader is asked to *close* the position. Its *promise*
- * says that the bucket has no event in (last, closed], and never will. Only positions that some
- * bucket has reached are ever closed, so an idle store writes nothing. All who wait for the same
- * bucket share one request. */
+ * A bucket shows by a later event that it can store no earlier one. Otherwise its leader is asked
+ * to *close* the position. Its *promise* says that the bucket has no event in (last, closed], and
+ * never will. Only positions that some bucket has reached are ever closed, so an idle store writes
+ * nothing. All who wait for the same bucket share one request. */
 #pragma once
 
 #include "netd/order/base.h"

@@ -1,6 +1,4 @@
-/* Intrusive lists of waiters. A waiter is in at most one list: that of the thing it waits for, or
- * the list of those that order_run will wake. Joining a list leaves the previous one, so a user
- * needs no bookkeeping, and leaving is always safe.
+/* Intrusive lists of waiters. Joining a list leaves the previous one, so leaving is always safe.
  *
  * A failure stays in the waiter until its user clears it. Its text names the bucket, because the
  * global order needs all of them. An unknown error code from another node becomes ERR_IO. */

@@ -4,7 +4,7 @@
 
 #include "common/config.h"
 
-#define ENDPOINT_HOST_LEN 256U /* with the terminating NUL */
+#define ENDPOINT_HOST_LEN 256U /* includes the terminating NUL */
 
 struct endpoint {
     char host[ENDPOINT_HOST_LEN]; /* a name, or an IP without brackets */

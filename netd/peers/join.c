@@ -1,6 +1,5 @@
-/* join_ask tries each address in turn, with the present secret and then the old one. The result is
- * final if a node admits or refuses, or if every address denies the handshake. An unreachable node
- * and a reply that says "again" decide nothing. */
+/* join_ask tries each address with the present secret and then the old one. Its result is also
+ * final if every address denies the handshake. */
 #include "netd/peers/join.h"
 
 #include <errno.h>
@@ -95,7 +94,7 @@ struct peer_tls_keys *join_keys(const struct config *config)
     return keys;
 }
 
-/* `all` is the outcome so far. It stays DENIED only if all addresses deny the handshake. */
+/* `all` is the outcome so far. */
 static enum outcome ask_all(struct asking *asking, const struct config_peers *peers,
                             enum outcome all)
 {

@@ -1,8 +1,6 @@
-/* roll_call_ask blocks until each member has answered or timed out, and appends one `presence`
- * record for each, in their order. An address that can't be parsed isn't asked.
- *
- * A lost machine lets its connection time out, so threads ask many addresses at once. Each thread
- * takes the next unasked member, and writes only that member's result. */
+/* A roll call asks many addresses at once, in threads, because a lost machine lets its connection
+ * time out. Each thread takes the next unasked member, and writes only that member's result. An
+ * address that can't be parsed isn't asked. */
 #include "netd/peers/roll_call.h"
 
 #include <pthread.h>

@@ -1,11 +1,6 @@
-/* Implements the TLS between nodes (tls.h) with OpenSSL.
- *
- * The listener finds a key only for an identity that it would print the same way. A connection
- * counts as open only if the handshake has used that key, and its traffic key is renewed after
- * key_bytes_max bytes.
- *
- * Two values of an identity's <other node> name no node. PEER_ANY is dialled by a node that wants
- * to join. PEER_WHO asks who is at an address, and the listener replies with its number. */
+/* Implements the TLS between nodes (tls.h) with OpenSSL. The listener finds a key only for an
+ * identity that it would print the same way. A connection counts as open only if the handshake has
+ * used that key. */
 #include "netd/peers/tls.h"
 
 #include <openssl/core_names.h>
@@ -193,8 +188,7 @@ static int use_key(SSL *ssl, const EVP_MD *digest, const unsigned char **ret_ide
     return 1;
 }
 
-/* Finds the key for a dialler's identity, which is untrusted input. An identity that isn't exactly
- * as this node would write it has no key. */
+/* Finds the key for a dialler's identity, which is untrusted input. */
 static int find_key(SSL *ssl, const unsigned char *identity, size_t len, SSL_SESSION **ret_session)
 {
     struct peer_tls *tls = SSL_get_app_data(ssl);

@@ -2,8 +2,7 @@
  * reached:
  *
  * 1. Each gossip message carries its sender's wall clock. That is stored as an offset from this
- *    machine's monotonic clock. Of a node's last few offsets the largest counts, because it was
- *    delayed least.
+ *    machine's monotonic clock.
  * 2. find_median sorts the other nodes' offsets, and keeps the two between which this node's own
  *    clock would be the median. The time is the own clock, clamped to those two.
  *
@@ -60,8 +59,6 @@ void node_clock_hear(struct node_clock *clock, uint32_t node, uint64_t wall_ns,
     clock->stale = true;
 }
 
-/* A node's last sample counts even after its session has ended, so one that is far ahead is
- * replaced by the cluster's time. */
 void node_clock_on_silence(struct node_clock *clock, uint32_t node, struct clock_reading now)
 {
     if (node_clock_skew_ns(clock, node, now) > (int64_t)delay_ns_max(clock))
@@ -92,8 +89,6 @@ uint64_t node_clock_time_ns(struct node_clock *clock, struct clock_reading now)
                    time_at(clock->latest_ns, now.monotonic_ns));
 }
 
-/* Returns this node's wall clock, kept between the cluster's time and the longest delay of a gossip
- * message after it. */
 uint64_t node_clock_now_ns(struct node_clock *clock, struct clock_reading now)
 {
     const uint64_t time_ns = node_clock_time_ns(clock, now);

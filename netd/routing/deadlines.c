@@ -134,7 +134,7 @@ static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answ
         if (verdict == WAIT_GOES_ON || (verdict == WAIT_OUTLASTS_CLIENTS && call_is_append(call)))
             break; /* drop_unwanted handles these appends. */
         if (verdict == WAIT_TOOK_HALF ||
-            /* netd/order/places.h limits these reads instead. */
+            /* netd/order/merge_slots.h limits these reads instead. */
             call->msg.tag != TAG_scan_order_req)
             fail_overloaded(route, call);
     }

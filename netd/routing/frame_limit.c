@@ -3,9 +3,9 @@
  *
  * 1. Time is cut into windows of 50 ms. Each window's mean latency of appends follows from Little's
  *    law: the integral of the open appends over time, divided by the appends that were sent.
- * 3. Every 20th window is a trial of the other limit. The high limit wins it if its latency is at
+ * 2. Every 20th window is a trial of the other limit. The high limit wins it if its latency is at
  *    least 10 % lower than the low one's.
- * 4. A counter goes up with each win, and down with each loss. The high limit is used once it
+ * 3. A counter goes up with each win, and down with each loss. The high limit is used once it
  *    reaches WINS_MAX, and the low one once it is back at 0, so that noise doesn't flip the choice.
  *
  * The limit affects only speed. A machine with at most two CPUs has no trials. */

@@ -3,7 +3,6 @@
  * fields. This is a plain copy: the cursor's owner advances `from`, and the router sets req_id. */
 #include "netd/routing/scan_cursor.h"
 
-/* The fields that all three requests have. */
 #define RANGE_OF(cursor)                                                                           \
     .from = (cursor)->from, .to = (cursor)->to, .reverse = (cursor)->reverse,                      \
     .count = (cursor)->count, .bytes = (cursor)->bytes, .omit = (cursor)->omit,                    \

@@ -4,7 +4,7 @@
  *
  * A new netd may not know the cluster's time yet. It then sets lacks_time, which keeps all appends
  * from being sent. Once the time is known, router_propose_again gives new proposals to those that
- * were never sent. An append that was sent keeps its proposal. */
+ * were never sent. */
 #include "netd/routing/internal.h"
 
 static void propose(struct route *route, struct msg_append_req *req);

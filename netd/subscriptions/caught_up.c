@@ -1,4 +1,4 @@
-/* With CAUGHTUP, a source goes from REPLAY_UNKNOWN through REPLAY_READING to REPLAY_DONE, and
+/* A source with CAUGHTUP goes from REPLAY_UNKNOWN through REPLAY_READING to REPLAY_DONE, and
  * subscription->replaying counts the sources that aren't done. A source is done when its next
  * position reaches its end. It is also done when a replica that has all events up to the source's
  * watermark has no more, as after a deletion. The notice is sent once, after the `position` pushes

@@ -89,7 +89,6 @@ void ordered_source_free(struct ordered_source *source)
     free(source);
 }
 
-/* A failed read is retried from the same position, without a limit. */
 void ordered_source_pump(struct ordered_source *source)
 {
     struct order_reader *reader = &source->reader;

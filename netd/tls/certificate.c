@@ -318,7 +318,7 @@ static void take_text(BIO *writer, struct buf *text)
     buf_append_zeros(text, 1);
 }
 
-/* Without this callback, OpenSSL would ask for a passphrase at the terminal. */
+/* OpenSSL would ask for a passphrase at the terminal without this callback. */
 static int no_passphrase(char *to, int size, int writes, void *ctx)
 {
     (void)to;

@@ -1,10 +1,5 @@
 /* Serves TLS 1.2 and 1.3, without session resumption. Once a second, tls_server_tick checks the
- * certificate's files, and loads them if they have changed. If that fails, the last certificate
- * stays in use. Open connections keep theirs.
- *
- * tls_read and tls_write return like recv and send: errno is EAGAIN if the socket must be awaited,
- * and EPROTO if the connection is lost. Reading goes on even while the socket is full; see "The
- * backlog" below. */
+ * certificate's files. Reading goes on even while the socket is full; see "The backlog" below. */
 #include "netd/tls/server.h"
 
 #include <errno.h>
@@ -130,8 +125,8 @@ static SSL_CTX *new_context(const struct certificate *certificate)
     return NULL;
 }
 
-/* With P-384, which a client's openssl.cnf may prefer, a handshake takes six times as long. So it
- * is only for clients that have nothing faster. */
+/* A handshake takes six times as long with P-384, which a client's openssl.cnf may prefer. So it is
+ * only for clients that have nothing faster. */
 static int choose_groups(SSL *tls, int *alert, void *ctx)
 {
     enum { P_256 = 23, X25519 = 29 }; /* RFC 8446, 4.2.7 */

@@ -21,7 +21,7 @@ struct tls_server {
     bool tries_again; /* Opening the files has failed for now, so the next check retries. */
     struct certificate_look look;
     uint64_t look_at_ms; /* when the files are next checked for changes */
-    struct buf wrong;    /* what is wrong with the files, or empty */
+    struct buf wrong;    /* the fault of the files, or empty */
 };
 
 enum tls_state {
@@ -45,7 +45,7 @@ SSL *tls_new(const struct tls_server *server, int fd);
 /* Continues the handshake. ERR_AGAIN: it needs more input. ERR_PROTOCOL: it has failed, and
  * *ret_why says why. */
 enum err tls_shake_hands(SSL *tls, const char **ret_why) MUST_CHECK;
-/* These work like recv and send, and return -1 with EAGAIN, or with EPROTO if the connection is
+/* Both work like recv and send, and return -1 with EAGAIN, or with EPROTO if the connection is
  * lost. One call reads one record at most. The bytes that tls_write didn't take must come first in
  * its next call; reads may come in between. */
 ssize_t tls_read(SSL *tls, void *to, size_t room);

@@ -1,10 +1,6 @@
 /* The lifetime and the counters of the coordinator. It is only a list of jobs (job.h), which
- * transaction.c, recovery.c and operator.c run.
- *
- * A tick only looks after the transactions that wait for admission to their keys (start.c), and
- * adapts the limit of that wait.
- *
- * A forgotten job runs to its end, but reports to nobody. */
+ * transaction.c, recovery.c and operator.c run. A tick only looks after the transactions that wait
+ * for admission to their keys (start.c), and adapts the limit of that wait. */
 #include "netd/transactions/start.h"
 
 #include <stdlib.h>

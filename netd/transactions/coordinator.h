@@ -66,7 +66,7 @@ struct transaction_request {
     struct span request_id; /* the idempotency key, as in append_req */
     uint64_t connection;    /* the client's connection, as in append_req */
     uint64_t deadline_ms;   /* loop time */
-    bool only_looks_up;     /* It gets its first reply or ERR_NOTFOUND, and stores nothing. */
+    bool only_looks_up;     /* The request only gets its first reply or ERR_NOTFOUND. */
     void *ctx;
     void (*done)(void *ctx, const struct transaction_outcome *outcome);
     /* Returns true if the client has given up. The transaction then fails if it still waits for

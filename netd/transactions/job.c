@@ -1,8 +1,6 @@
-/* job_begin_stage starts a stage, and each job_call submits one request to the router. The router
- * resends it as needed, and answers it exactly once, at the latest with an error at the stage's
- * deadline. Each reply goes to on_answer, and after the last one on_end runs, which must begin the
- * next stage or free the job. job->maybe says that an earlier copy of one of the stage's calls had
- * no reply, and so may have taken effect.
+/* Runs the stages of jobs. The router resends each job_call as needed, and answers it exactly once,
+ * at the latest with an error at the stage's deadline. job->maybe says that an earlier copy of one
+ * of the stage's calls had no reply, and so may have taken effect.
  *
  * Invariants:
  * 1. A job has one stage at a time, so its array of calls moves only while none is pending.

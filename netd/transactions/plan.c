@@ -1,14 +1,12 @@
 /* Plans a two-phase commit, which transaction.c carries out.
  *
  * 1. The keys are sorted by bucket, and then by value. Every transaction takes its locks in this
- *    one order, so transactions can't deadlock.
- * 2. Recovery finds the commit record by the id of the commit key's first event.
+ *    one order.
+ * 2. The commit key is chosen. Recovery finds the commit record by the id of its first event.
  * 3. Each bucket with keys or acknowledgements gets one prepare. The commit key is prepared without
  *    its events, so that its guards and conditions are checked and it is locked.
  * 4. If the last prepare would have only the commit key, it is left out. The commit's append makes
  *    the same checks.
- *
- * The plan owns copies of all records, so the request's memory may go after plan_init.
  *
  * A leader searches for duplicates of the events only above a position, drawn_after, that its
  * bucket had reached before their ids were first sent. */

@@ -1,4 +1,4 @@
-/* Runs the wait before each attempt (start.h). The allowance is the time that the attempt may take.
+/* Runs the wait before each attempt (start.h).
  *
  * 1. The transaction waits for admission at the keys that it will prepare.
  * 2. Each of its buckets that may be unable to take appends is *probed*, with a request that only a

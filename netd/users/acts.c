@@ -1,6 +1,4 @@
-/* Looks up what ACL rules can name, in any case: commands, subcommands and Redis's categories. An
- * act's index in acts->list is its bit in a user's permissions. The list has all commands first,
- * and then all subcommands. */
+/* Looks up what rules can name. An act's index in acts->list is its bit in a user's permissions. */
 #include "netd/users/acts.h"
 
 #include <stdio.h>

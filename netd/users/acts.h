@@ -45,8 +45,8 @@ enum category {
 #define ACTS_MAX 256u
 
 struct act {
-    const char *command; /* in capitals */
-    const char *sub;     /* its subcommand; NULL: the command itself */
+    const char *command; /* the name, in capitals */
+    const char *sub;     /* the subcommand; NULL: the command itself */
     unsigned categories; /* enum category bits */
 };
 

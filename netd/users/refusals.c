@@ -1,7 +1,4 @@
-/* refusals_add returns the first refusal of a user, address and kind, and only counts repetitions.
- * After a minute, refusals_due returns an entry with its count, or frees it if there was no
- * repetition. A free entry has an empty address. If the table is full, further refusals are counted
- * in its last entry. */
+/* A table of recent refusals. An entry that had no repetition for a minute is freed. */
 #include "netd/users/refusals.h"
 
 static bool is_same(const struct refusal *a, const struct refusal *b)

@@ -1,8 +1,4 @@
 /* user_apply takes a rule's words from left to right, so a later one overrides an earlier one.
- *
- * `acts` has a bit for each act (acts.h) that is allowed, and `named` for each whose last rule
- * named it, instead of a category. Key patterns give read or write permission.
- *
  * Passwords are kept only as SHA-256, and compared in constant time. A login's mark is 64 bits of
  * its password's hash, never 0. */
 #include "netd/users/user.h"

@@ -1,6 +1,5 @@
-/* Parses the text of network.users_file, whose comments follow secret_file.h. user.c applies the
- * rules. Any error, also a repeated name, refuses the whole text. The users are sorted by name, for
- * bisection. */
+/* Parses the text of network.users_file, whose comments follow secret_file.h. Any error, also a
+ * repeated name, refuses the whole text. The users are sorted by name. */
 #include "netd/users/users.h"
 
 #include <stdlib.h>

@@ -1,7 +1,5 @@
-/* Parses ECOMMIT: first its head, and then one clause at a time. Events and guards are numbered
- * separately from 0, and an error names its clause by that number.
- *
- * A guard's `length` is the version plus 1 for EXPECT, and the token's watermark for INTACT. */
+/* Parses ECOMMIT: first its head, and then one clause at a time. A guard's `length` is the version
+ * plus 1 for EXPECT, and the token's watermark for INTACT. */
 #include "netd/commands/args/commit.h"
 
 #include "netd/commands/args/groups.h"

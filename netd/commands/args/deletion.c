@@ -115,8 +115,7 @@ static bool trim_is_no_time(struct args *args, const struct trim_args *trim)
     return false;
 }
 
-/* An id that no event can have becomes NO_VERSION, which versions_sort drops, and is noted for a
- * warning in the log (args_doubt). */
+/* An id that no event can have is noted for a warning in the log (args_doubt). */
 bool args_versions(struct args *args, struct buf *versions)
 {
     while (args->left > 0) {

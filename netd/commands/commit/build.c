@@ -5,9 +5,7 @@
  * the first event in the scope's partition key gets an id that follows from the command instead, so
  * that no other request can commit the same command.
  *
- * If a commit may take two phases, it enters its keys in the connection's `commit_keys`, for which
- * later commits wait. In this file, HANDLED_LATER means that a step has succeeded and the commit
- * goes on. */
+ * In this file, HANDLED_LATER means that a step has succeeded and the commit goes on. */
 #include <stdlib.h>
 #include <xxhash.h>
 

@@ -1,6 +1,6 @@
-/* Runs one ECOMMIT, a transaction in a single request, from its plan (build.c) to its reply. The
- * reply is `committed`, `repeat` if another request has committed the same COMMAND, or an error
- * that names the guard that failed. The steps are:
+/* Runs one ECOMMIT from its plan (build.c) to its reply. The reply is `committed`, `repeat` if
+ * another request has committed the same COMMAND, or an error that names the guard that failed. The
+ * steps are:
  *
  *   with events     append -> [refused, with several keys: ask for the command]
  *   without events  check each key -> ask for the command -> acknowledge
@@ -84,7 +84,7 @@ static void on_refused(struct exec *exec, const struct msg *reply)
 
 /* Takes the next step after a refused append or the replies to all questions. ERR_CLASS_NONE is
  * success or a final refusal, as opposed to an error that asks for a retry or leaves the outcome
- * unknown. ERR_REPEAT says that another request has committed the COMMAND. */
+ * unknown. */
 static void go_on(struct commit *commit)
 {
     const enum err err = (enum err)commit->failure.error;
@@ -174,7 +174,6 @@ static void ask(struct lookup *lookup, uint32_t partition)
     lookup_send(lookup, on_answer);
 }
 
-/* append_end returns false if the client has left, and the request is gone. */
 static void on_answer(struct call *call, const struct msg *reply)
 {
     struct request *request = lookup_of_call(call)->request;

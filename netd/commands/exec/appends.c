@@ -1,7 +1,6 @@
-/* Stores the appends of a transaction, for EXEC and ECOMMIT. With one partition key they are one
- * entry of one log; otherwise the coordinator stores them by two-phase commit. Either way they are
- * stored only if no watched stream has changed (the guards), if all conditions hold, and if the
- * events that XACK names are pending.
+/* Stores the appends of a transaction, for EXEC and ECOMMIT: as one entry if they have one
+ * partition key, and otherwise by two-phase commit. Either way all guards and conditions must hold,
+ * and the events that XACK names must be pending.
  *
  * 1. exec_appends_prepare runs the queued appends' handlers, which only collect their events in the
  *    request.

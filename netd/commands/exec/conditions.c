@@ -55,8 +55,7 @@ enum handled exec_conditions_prepare(struct exec *exec, struct buf *error)
     return HANDLED_LATER;
 }
 
-/* In a cluster, the next read sees what the leader saw, so that a retry finds the matching
- * event. */
+/* A cluster's next read sees what the leader saw, so that a retry finds the matching event. */
 void exec_conditions_failed(struct exec *exec, const struct msg_fail_reply *failure)
 {
     struct services *services = exec->request->services;

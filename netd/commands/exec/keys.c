@@ -3,10 +3,7 @@
  * its first event there, so that the replies can be put back in order.
  *
  * The keys are sorted and not hashed, because a client could choose keys that all have the same
- * hash.
- *
- * The result is one rec_prepared_key for each key, with views into four shared buffers: events,
- * guards, conditions, and the trims that appends ask for. */
+ * hash. */
 #include <stdlib.h>
 
 #include "common/assert.h"

@@ -239,7 +239,6 @@ static void on_changed(struct group_work *work)
     group_end(work);
 }
 
-/* Returns false, and writes the error, if one of several buckets has failed. */
 static bool is_complete(struct group_work *work)
 {
     struct request *request = work->request;

@@ -3,9 +3,7 @@
  * Each bucket describes its own part of a group. The parts are sorted by key and name, and added
  * up: counts are summed, and a consumer appears once, with its shortest idle time. Parked events
  * have a pseudo-consumer, which isn't counted as one. If a bucket fails, INFO says how many are
- * missing, whereas the other commands fail.
- *
- * A consumer's `inactive` is a time plus 1, with 0 for never. */
+ * missing, whereas the other commands fail. */
 #include <stdlib.h>
 
 #include "netd/commands/args/group_config.h"
@@ -361,7 +359,6 @@ static void add_part(struct summing *summing, const struct rec_group_info *part)
         BUF_PUSH(struct rec_group_consumer, &summing->consumers, consumer);
 }
 
-/* Sorts the consumers, and merges those with the same name. */
 static void merge_consumers(struct buf *list)
 {
     struct rec_group_consumer *consumers = BUF_ITEMS(struct rec_group_consumer, list);

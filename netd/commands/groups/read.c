@@ -8,9 +8,7 @@
  * (netd/subscriptions/line.h).
  *
  * Each delivery, and each request that may have made one, is noted as a *gift*. If it doesn't reach
- * the client's reply, it is returned to its bucket, which knows it by the request's token.
- *
- * A source's `waiter` is its place in the wait queue, and has no `line` without BLOCK. */
+ * the client's reply, it is returned to its bucket, which knows it by the request's token. */
 #include <stdlib.h>
 
 #include "common/assert.h"
@@ -31,7 +29,6 @@ struct source {
     struct group_place from; /* otherwise, where its history is read from */
 };
 
-/* A bucket has given events for a key, or may have. */
 struct gift {
     uint32_t source, bucket;
     bool answered; /* the events are in the reply */
@@ -152,7 +149,6 @@ static enum handled start(struct group_work *work, struct args *args)
     return HANDLED_LATER;
 }
 
-/* Parses the keys, and the ids that follow them. */
 static bool take_sources(struct group_work *work, struct args *args)
 {
     struct group_reading *reading = work->reading;

@@ -1,7 +1,5 @@
 /* A command about consumer groups, while it is under way: its arguments, and its questions to the
- * leaders of buckets. Each bucket keeps its own part of a group. An event is *pending* from its
- * delivery until it is acknowledged, and *parked* once it is a dead letter. Its `place` is its
- * partition, and its number there or in its stream. A *ticket*, ID@TOKEN, names one delivery.
+ * leaders of buckets. Each bucket keeps its own part of a group (bucketd/core/groups/types.h).
  *
  *   groups.c  XGROUP, XACK, XNACK
  *   acks.c    XACK beside appends, in a transaction

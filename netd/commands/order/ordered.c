@@ -1,9 +1,6 @@
 /* Starts the reads in the global order of events: EPOSITION, and XRANGE, XREVRANGE, XREAD and ESCAN
- * with $all, $ce-, $et- or $tag-.
- *
- * Each command is parsed into the same `ordered_args`, which read.c then runs. Before that, the
- * read is *admitted*: the data format is raised to one with positions if it is lower, and the
- * command waits or is refused until all nodes understand what it needs. */
+ * with $all, $ce-, $et- or $tag-. Each command is parsed into the same `ordered_args`, which read.c
+ * then runs. */
 #include "netd/commands/order/ordered.h"
 
 #include "common/data_format.h"

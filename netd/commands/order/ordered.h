@@ -16,7 +16,7 @@ enum handled ordered_admit_form(struct request *request, const struct event_form
  * name. */
 bool ordered_is_asked(const struct command *command, struct args args);
 
-/* These handlers expect such a key as the next argument. For XREAD it must be the only key. */
+/* The handlers below expect such a key as the next argument. For XREAD it must be the only key. */
 enum handled ordered_xrange(struct request *request, struct args *args, bool reverse);
 enum handled ordered_xread(struct request *request, struct args *args,
                            const struct xread_args *xread);

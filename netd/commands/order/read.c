@@ -8,11 +8,7 @@
  * a time. It gathers its events, and writes them behind their number.
  *
  * That number isn't known in advance, since positions have gaps. So the part of an XRANGE that is
- * too long to be held is read twice: first without contents, to count it.
- *
- * The `reader` does the merge, and calls on_wake when it can go on.
- *
- * ORDER_PENDING means that on_wake will follow. */
+ * too long to be held is read twice: first without contents, to count it. */
 #include "netd/commands/order/read.h"
 
 #include <stdlib.h>
