@@ -80,8 +80,7 @@ static void warn_of_expiry(const struct config *config)
     buf_release(&error);
 }
 
-/* Warns if the archive's keys or credentials can't be loaded. The node starts all the same, since
- * it must not stop serving because of its backup. */
+/* A missing key or credential is only a warning: a node must serve even if its backup fails. */
 static void warn_of_archive(const struct config *config)
 {
     struct access access;

@@ -7,7 +7,7 @@
  *    placeholder that reads as erased.
  *
  * Each kind of loss that can mislead a client gets a warning. If the remains contradict each other,
- * the restore fails rather than guess. The bucket's `choice` is updated to the new log. */
+ * the restore fails rather than guess. */
 #include <inttypes.h>
 #include <stdio.h>
 

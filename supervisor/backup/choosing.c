@@ -159,7 +159,7 @@ bool choosing_check_count(struct restore *restore, const struct meta *meta)
         return false;
     if (member == NULL)
         return true;
-    /* After a split, settings with an earlier bucket count keep working. */
+    /* Settings with the bucket count from before a split keep working. */
     const bool is_outgrown =
         meta->format >= DATA_FORMAT_SPLIT && member->bucket_count < restore->bucket_count;
     const bool count_fits =

@@ -1,5 +1,4 @@
-/* cut_log gets the first corrupt segment, and updates *segments and *ret_end only if entries are
- * lost.
+/* Truncates a log at its first corrupt segment:
  *
  * 1. The corrupt segment is rewritten with its entries before the corruption (prefix.h). If not
  *    even its beginning can be read, it is dropped whole.

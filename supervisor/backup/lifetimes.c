@@ -252,10 +252,7 @@ static void read_changes(struct reading *reading, const struct wal_entry *entry)
         edge_at(reading->lifetimes, i)->acks = reading->acks;
 }
 
-/* Follows one change of a group. CHANGE_NAME gives a consumer its number, the `holder`, and
- * CHANGE_FORGET removes it. CHANGE_NEXT sets a partition's next event, and CHANGE_CLEAR drops its
- * pending ones. CHANGE_ADD and CHANGE_WAIT make an event pending, CHANGE_HOLD passes it to another
- * holder, and CHANGE_DONE acknowledges it. A `part` is the group's state in one partition. */
+/* Follows one change of a group (bucketd/core/groups/changes.h). */
 static void read_change(struct reading *reading, const struct change *change)
 {
     struct group_trace *group = &reading->groups[change->group];

@@ -1,6 +1,5 @@
 /* Describes the history that a restore begins (proto/lineage.h), whose id is the restore's
- * generation. restore.c calls the three functions in turn: before the logs are cut, for each
- * bucket, and at the end.
+ * generation.
  *
  * `shared` is the position up to which the restored store has every event of the lost one. It
  * begins as the limit of --until, and each bucket can only lower it: to its backup's cut, or to its

@@ -1,7 +1,7 @@
-/* What a rescue knows about the entries that one bucket's restored log lacks. A *gap* is a place
- * within the log at which entries are lost, and a *snapshot* is a segment's file `groups`, which
- * has the true consumer groups and timers at that segment's end. Each idx is one of the restored
- * log. */
+/* The facts that a rescue knows about the entries that one bucket's restored log lacks. A *gap* is
+ * a place within the log at which entries are lost, and a *snapshot* is a segment's file `groups`,
+ * which has the true consumer groups and timers at that segment's end. Each idx is one of the
+ * restored log. */
 #pragma once
 
 #include "common/buf.h"

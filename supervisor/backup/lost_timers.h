@@ -9,7 +9,7 @@
 struct lost_timers {
     const struct loss *loss;
     struct timer_table logged; /* the timers that a node would derive from the log */
-    struct timer_table told;   /* those of the loss's snapshot, and of the entries after it */
+    struct timer_table told;   /* the timers of the loss's snapshot, and of the entries after it */
     struct hash_index streams; /* the streams that have had a timer */
 };
 

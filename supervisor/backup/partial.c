@@ -8,8 +8,7 @@
  *    those that are only in an open prepare. A suspect with all its events stored is dropped.
  * 3. A suspect is reported if it has a stored event, and both counts together fall short.
  *
- * All logs are complete up to `shared`. Memory grows only with what the logs don't share. The logs
- * are only read. */
+ * Memory grows only with what the logs don't share. */
 #include "supervisor/backup/partial.h"
 
 #include <inttypes.h>

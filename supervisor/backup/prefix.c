@@ -7,8 +7,7 @@
  *    log's entries. With PREFIX_INTACT, the copy ends before the first corruption instead.
  * 4. The file is sealed, and renamed into place.
  *
- * After an error the temporary file is removed, so the target is as it was. The source and the
- * target may be the same directory. */
+ * The source and the target may be the same directory. */
 #include "supervisor/backup/prefix.h"
 
 #include "bucketd/core/log/entries.h"

@@ -37,7 +37,6 @@ struct refill {
     struct refill_result result;
 };
 
-/* A lost event that is the next one of its partition. */
 struct candidate {
     const struct lost_event *event; /* NULL: there is none */
     uint32_t slot;

@@ -4,15 +4,15 @@
  * 1. Each stream's versions have no gaps, and each event and deletion states where its stream began
  *    before it. A lost trim, which moves that beginning, takes effect at the next entry that knows
  *    of it (follow_trims).
- * 2. Positions ascend, and lie in the bucket's lane (its own set of positions), unless an
- *    ENTRY_BOUND allows others (take_position).
+ * 2. Positions ascend, and lie in the bucket's lane, unless an ENTRY_BOUND allows others
+ *    (take_position).
  * 3. Terms ascend, and each begins with an entry without events (enter_term).
  * 4. Each settlement of a two-phase commit has its prepare (add_settled).
  * 5. Each change of a consumer group fits the groups' state (lost_groups.h).
  *
  * Events are encoded anew, but their compressed content is copied as it is. An event or prepare
  * that compaction has emptied states the log's hash chain after it, which can't be computed any
- * more. A *short* entry is one without events. */
+ * more. */
 #include "supervisor/backup/refill_log.h"
 
 #include <stdlib.h>
@@ -212,8 +212,7 @@ uint64_t refill_log_settled_position(const struct refill_log *log)
     return position;
 }
 
-/* The position lies in the bucket's lane, the positions that no other bucket uses, unless this
- * term's events are `inherited` from a divided bucket. */
+/* The position lies in the bucket's lane, unless this term's events are `inherited`. */
 uint64_t refill_log_free_position(const struct refill_log *log)
 {
     const struct verify_positions *positions = &log->positions;
@@ -419,9 +418,8 @@ static enum err take_position(struct refill_log *log, uint64_t position)
 
 /* --- events --- */
 
-/* Every event tells where its stream began before it, and so does a deletion. If a trim is lost,
- * the next of these repeats it. A deletion can't trim more than its stream has by then. Returns
- * false if the version doesn't follow. */
+/* Rule 1. A deletion can't trim more than its stream has by then. Returns false if the version
+ * doesn't follow. */
 static bool follow_trims(struct refill_log *log, struct event_view *event)
 {
     bool is_known;

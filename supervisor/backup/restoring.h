@@ -43,8 +43,8 @@ struct restore {
     struct rec_history history;           /* the restore's new history; id 0 in an older format */
     struct changes lineage;               /* the changes that add `history` to the lineage */
     uint64_t intact_position;             /* An accepted loss concerns no transaction up to here. */
-    struct loss losses[BUCKET_COUNT_MAX]; /* what each bucket of the backups has lost */
-    json_t *shared_groups;  /* in how many logs reconcile.c has found each such group */
+    struct loss losses[BUCKET_COUNT_MAX]; /* the loss of each bucket of the backups */
+    json_t *shared_groups;  /* the number of logs in which reconcile.c has found each such group */
     struct buf broken;      /* struct partial_broken */
     uint64_t partial_count; /* transactions that are restored in part */
     struct buf sequences;   /* where the partitions end, as text for the result */

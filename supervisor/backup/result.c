@@ -16,7 +16,6 @@ static void print_text(const struct restore *restore, uint64_t events);
 static void print_aging(const struct schedule_count *count);
 static void print_json(const struct restore *restore, uint64_t events);
 
-/* Warnings are collected, and printed at the end, where nobody overlooks them. */
 void result_warn(struct restore *restore, const char *format, ...)
 {
     char text[400];

@@ -1,9 +1,6 @@
 /* Rebuilds the table of timers as a start does: it loads the newest intact snapshot, and replays
  * the segments after it. Then it counts the waiting schedules, those that are due by this machine's
- * clock, and the streams with MAXAGE, of which it keeps the few with the shortest ages.
- *
- * The log is only read, and the result is only printed. If the replay meets corruption, nothing is
- * counted. */
+ * clock, and the streams with MAXAGE, of which it keeps the few with the shortest ages. */
 #include "supervisor/backup/schedules.h"
 
 #include <time.h>

@@ -1,6 +1,5 @@
 /* Opens a backup, and ranks the logs that several backups have of one bucket. Opening reads only
- * meta.json and backup.json (`facts`), after verifying their checksums. A backup that was just
- * unpacked from an archive has no checksums.
+ * meta.json and backup.json (`facts`), after verifying their checksums.
  *
  * Of two logs, the better one is decided by the first of these that tells them apart:
  * 1. It has committed entries that the other lacks.

@@ -44,14 +44,12 @@ bool store_read_ends(const struct store *store, const char *name, struct segment
     return is_read;
 }
 
-/* Copies a file out of the backup, into the directory `to`. */
 bool store_get(const struct store *store, const char *name, const char *to, struct pace *pace)
 {
     const struct layout_path copy = layout_path(to, name);
     return make_dir_of(copy) && tree_copy_file(layout_path(store->dir, name).text, copy.text, pace);
 }
 
-/* Links a file of a download into the directory `to`, or moves it if that fails. */
 bool store_share(const struct store *store, const char *name, const char *to)
 {
     const struct layout_path from = layout_path(store->dir, name);
@@ -64,7 +62,6 @@ bool store_share(const struct store *store, const char *name, const char *to)
     return is_there;
 }
 
-/* Copies a file from the directory `from` into the backup. */
 bool store_put(const struct store *store, const char *name, const char *from, struct pace *pace,
                bool *unreadable)
 {
@@ -84,7 +81,6 @@ bool store_put_empty(const struct store *store, const char *name)
     return fd >= 0 && close(fd) == 0;
 }
 
-/* Adds a file's line to SHA256SUMS, and its size to *bytes. */
 bool store_note(struct store *store, const char *name, uint64_t *bytes)
 {
     struct stat info;

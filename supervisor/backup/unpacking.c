@@ -1,6 +1,5 @@
 /* The step of a restore that downloads an archive. A child process, sierradb-archived, unpacks it
- * into an ordinary backup, restore->unpacked. That lies in restore->part, the restore's working
- * directory, DIR/restoring.
+ * into an ordinary backup, restore->unpacked.
  *
  * The later steps get its segments as hard links, and replace a file rather than change its
  * entries. So the download stays valid until the restore is complete, and a run that follows a kill
@@ -44,9 +43,7 @@ bool unpacking_run(struct restore *restore, const char *url, bool only_describes
     return status == EXIT_SUCCESS;
 }
 
-/* Decides whether the download can stay beside `bytes` of logs that --buckets divides. If not,
- * unpacking_release removes each bucket's download once it is divided. A quarter more allows for
- * the segments that are cut, and for other users of the disk. */
+/* A quarter more allows for the segments that are cut, and for other users of the disk. */
 void unpacking_plan_division(struct restore *restore, uint64_t bytes)
 {
     struct statvfs disk;

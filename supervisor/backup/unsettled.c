@@ -252,8 +252,8 @@ static bool commits(const struct unsettled_prepare *prepare)
 static enum err write_entries(struct writing *writing, uint64_t *ret_lost)
 {
     const struct unsettled *unsettled = writing->unsettled;
-    /* The parts may be those of a divided bucket, with positions outside this one's lane, its own
-     * set of positions. This bound allows that (division.h). */
+    /* The parts may be those of a divided bucket, with positions outside this one's lane. This
+     * bound allows that (division.h). */
     const uint64_t mark = POSITION_OLD_END;
     enum err err = rewrite_add_short(&writing->rewrite, ENTRY_BOUND,
                                      writing->rewrite.state.last_term, span_of(&mark, sizeof mark));

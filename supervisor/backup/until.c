@@ -11,10 +11,7 @@
  *    unsettled.c does so here.
  *
  * The cut also undoes later erasures and changes of groups. Each of them is listed for the
- * operator, erasures with the command that repeats them.
- *
- * A choice has `warnings` if its backup is incomplete. LOG_BEGUN_IDX is the last entry before
- * anything that clients do. */
+ * operator, erasures with the command that repeats them. */
 #include "supervisor/backup/until.h"
 
 #include <inttypes.h>

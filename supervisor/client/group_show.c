@@ -234,7 +234,7 @@ static bool ask_event(struct show *show, const char *id, struct span values[SEAR
     const struct key key = key_parse(target->key, target->search.connection.partition_count);
     char *dash;
     const uint64_t first = strtoull(id, &dash, 10);
-    /* Under a key of all partitions, an id is PARTITION-(SEQUENCE+1). */
+    /* An id under a key of all partitions is PARTITION-(SEQUENCE+1). */
     const bool is_of_all = key.kind == KEY_OF_GROUPS && *dash == '-';
     char partition[24];
     char number[24];

@@ -1,8 +1,6 @@
-/* Takes KEY and GROUP from the command line, sends requests about that group, and walks its pending
- * or parked events in pages of XPENDING. A failed request is reported on stderr, and Redis's
- * several errors for a missing group become one message.
- *
- * XPENDING lists the parked events, the dead letters, under the pseudo-consumer GROUP_PARKED. */
+/* Asks a node about one consumer group. Redis's several errors for a missing group become one
+ * message. XPENDING lists the parked events, the dead letters, under the pseudo-consumer
+ * GROUP_PARKED. */
 #include "supervisor/client/group_target.h"
 
 #include <stdio.h>

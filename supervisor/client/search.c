@@ -1,7 +1,4 @@
-/* Connects to a node as a client, and turns the options --event, --tag, --since and --until into
- * arguments. search_run sends a command with its cursor until the cursor is 0 or there are enough
- * rows, and passes each row to the caller. Output is flushed after each page, and a slow search
- * shows its progress on a terminal. */
+/* Sends a search command with its cursor, page by page. Output is flushed after each page. */
 #include "supervisor/client/search.h"
 
 #include <stdio.h>

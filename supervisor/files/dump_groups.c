@@ -138,7 +138,6 @@ static void print_config(struct span packed, struct buf *out)
     }
 }
 
-/* Prints the timers of a snapshot. Returns false if they are corrupt. */
 static bool dump_timers(struct span bytes)
 {
     struct timer_table table = {0};

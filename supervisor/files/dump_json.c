@@ -1,5 +1,5 @@
 /* Prints the lines of dump_line.h as JSON, and describes changes of consumer groups and index files
- * directly. A function that returns an int returns the exit status.
+ * directly.
  *
  * Hashes and disk ids are strings of hexadecimal digits, and positions of decimal ones, because
  * many readers of JSON can't hold 64 bits. A user's bytes that aren't UTF-8 become
@@ -34,7 +34,6 @@ const struct dump_printer dump_json_printer = {
 
 /* --- values --- */
 
-/* Returns the bytes as a string, or as {"hex":"ff00"} if they aren't UTF-8. */
 static json_t *value_of(struct span bytes)
 {
     json_t *value = json_stringn(bytes.len > 0 ? (const char *)bytes.ptr : "", bytes.len);

@@ -1,4 +1,4 @@
-/* To install a restored store, the node's own data is removed under the directory's lock. Then the
+/* Installs a restored store. The node's own data is removed under the directory's lock. Then the
  * buckets are moved in, and meta.json last, because no node starts on buckets without it. Each move
  * is synced and may be repeated, so the next start finishes an interrupted one. */
 #include "supervisor/files/restored.h"

@@ -1,9 +1,5 @@
-/* A run's file is corrupt if it fails its own checks, and *outdated* if it still has the content of
- * an event that the log has emptied. A running node may rewrite or remove a file meanwhile, so a
- * failed check is repeated, and a missing file is no problem.
- *
- * The caller collects the events that compaction has emptied beforehand, as rising ranges of
- * sequences for each partition. */
+/* Checks the files of sorted runs. A running node may rewrite or remove one meanwhile, so a failed
+ * check is repeated, and a missing file is no problem. */
 #include "supervisor/files/run_files.h"
 
 #include <inttypes.h>

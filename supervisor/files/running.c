@@ -1,6 +1,5 @@
-/* A tool first tries to lock the bucket's directory, which succeeds only while no bucketd runs.
- * Otherwise compaction may replace a sealed segment during the read, and its index would then seem
- * corrupt. The tool therefore notes the segment's edition before it opens the index. */
+/* A tool first tries to lock the bucket's directory. If a bucketd runs, the tool notes a segment's
+ * edition before it opens the index, which would seem corrupt after a replacement. */
 #include "supervisor/files/running.h"
 
 #include <errno.h>

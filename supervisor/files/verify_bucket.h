@@ -27,7 +27,7 @@ struct verify_bucket {
     uint32_t node, replica_count;
     bool listed;      /* the node has a membership list: the log is a replica's, and may be empty */
     bool had_log;     /* meta.json knows of a log here */
-    bool is_backup;   /* it has no segments/newest, and its last segment is sealed */
+    bool is_backup;   /* there is no segments/newest, and the last segment is sealed */
     bool is_original; /* the store was never restored or split */
     void (*on_read)(void *ctx, uint64_t bytes); /* progress: the bytes since the last call */
     void *ctx;
@@ -38,7 +38,7 @@ struct verify_bucket {
     uint64_t indexes, indexes_missing, torn; /* torn: unfinished writes, which a start removes */
     uint64_t problems;
     uint64_t harmless;               /* the problems that a start repairs in any case */
-    uint64_t blanks, blanks_segment; /* as verify_streams_count_unexplained tells */
+    uint64_t blanks, blanks_segment; /* the results of verify_streams_count_unexplained */
     bool has_lost_content;           /* nothing but a segment from another copy explains `blanks` */
     bool has_outside_link;           /* see verify_links.h */
     bool end_damaged;                /* the newest segment is corrupt or missing */

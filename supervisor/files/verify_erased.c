@@ -1,5 +1,5 @@
-/* Compares the file segments/erased, which records how far compaction has come, with the log that
- * `sierradb verify` reads. A file of an older version has nothing to compare, and is no problem. */
+/* Compares the file segments/erased with the log that `sierradb verify` reads. A file of an older
+ * version has nothing to compare, and is no problem. */
 #include "supervisor/files/verify_erased.h"
 
 #include "bucketd/core/deletion/deletions.h"

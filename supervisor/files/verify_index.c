@@ -1,6 +1,4 @@
-/* Checks that a segment's index leads to an event: by its id, by its stream and version, by its
- * partition and sequence, and by each of its terms. A summary only has to know the event's id,
- * stream and terms. */
+/* Looks an event up in a segment's index, and in a summary, in every way that a reader can. */
 #include "supervisor/files/verify_index.h"
 
 #include "bucketd/core/index/terms.h"

@@ -4,8 +4,7 @@
  * 2. A position lies in the bucket's lane (common/position.h), unless the event was inherited from
  *    a divided bucket.
  * 3. Positions rise.
- * 4. A position is above every position and bound of earlier Raft terms. A bound is an entry by
- *    which a leader records how far it may have promised to store nothing. Inherited events are
+ * 4. A position is above every position and bound of earlier Raft terms. Inherited events are
  *    exempt: a split's copy begins a term at each restart, also between a bound and lower events
  *    that one leader of the divided bucket wrote.
  *

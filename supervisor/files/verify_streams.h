@@ -32,6 +32,6 @@ bool verify_streams_trim(struct verify_streams *streams, struct verify_stream *s
 /* Notes that an event of `stream`, in this segment, has lost its content. */
 void verify_streams_on_emptied(struct verify_streams *streams, struct verify_stream *stream,
                                uint64_t version, uint64_t segment);
-/* At the log's end, counts the emptied events that no trim or erasure covers. If there are any,
+/* Counts, at the log's end, the emptied events that no trim or erasure covers. If there are any,
  * *ret_segment is that of the first. */
 uint64_t verify_streams_count_unexplained(struct verify_streams *streams, uint64_t *ret_segment);

@@ -355,8 +355,7 @@ static unsigned count_stuck_erasures(const struct node *node)
     return count;
 }
 
-/* Prints the metrics. Returns the recovery point as a wall-clock time, or 0 if it is unknown or
- * some bucket's archive has another history. */
+/* The result is also 0 if some bucket's archive has another history. */
 uint64_t archive_print_stats(const struct node *node, struct buf *out)
 {
     struct buf buckets = {0};

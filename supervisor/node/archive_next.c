@@ -1,6 +1,6 @@
-/* During a split (split_rules.h), a second archived uploads the children that this node divides
- * into the plan's next generation, and the switch waits until it has nearly caught up. So the
- * children's first cut follows the switch within seconds (archived/core/succession.h).
+/* A second archived uploads the children that this node divides in a split (split_rules.h) into the
+ * plan's next generation, and the switch waits until it has nearly caught up. So the children's
+ * first cut follows the switch within seconds (archived/core/succession.h).
  *
  * Invariants:
  * 1. The process starts only once the parents have a recovery point. That proves that archive.url

@@ -58,7 +58,7 @@ static bool ask_peer(struct node *node, enum presence *ret_presence)
 {
     struct buf address = {0};
     struct buf members = {0};
-    struct buf ignored = {0}; /* Without a secret, a member shows as a stranger. */
+    struct buf ignored = {0}; /* A member shows as a stranger if there is no secret. */
     struct span presences = {0};
     struct rec_presence presence = {.answer = PRESENCE_SILENT};
     if (node_now_ms() < node->ask_peer_ms)

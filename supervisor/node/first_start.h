@@ -15,7 +15,7 @@
     "To replace a lost machine, start it with its old index, the cluster's secret, "               \
     "`--bootstrap false` and `--peers` with the address of one running node"
 
-/* What the data directory holds. Whatever is unknown counts as HOLDS_DATA. */
+/* The content of the data directory. Whatever is unknown counts as HOLDS_DATA. */
 enum holding {
     HOLDS_NOTHING,     /* There is no meta.json. */
     HOLDS_PROVISIONAL, /* The next, with the mark of first_start_is_provisional. */
@@ -27,10 +27,10 @@ enum holding {
 
 struct first_start_facts {
     enum holding holding;
-    uint32_t bucket_count;       /* This is the count of a provisional store. */
+    uint32_t bucket_count;       /* the count of a provisional store */
     enum archive_prefix archive; /* archived has reported this. */
     enum presence only_peer;     /* A roll call has found this; see first_start_asks_peer. */
-    bool peers_have_logs;        /* as in rec_netd_state */
+    bool peers_have_logs;        /* see rec_netd_state */
     /* netd has refused this hello for its settings; NULL: none. */
     const struct msg_peer_hello *refused;
 };

@@ -28,7 +28,7 @@ static void on_roster(struct node *node);
 static void save_meta(struct node *node, uint64_t now_ms);
 static void restart_alone(struct node *node, uint64_t now_ms);
 
-/* With a list, all buckets on this disk run, wanted or not; the others' leaders will ask for
+/* All buckets on this disk run if there is a list, wanted or not; the others' leaders will ask for
  * them. */
 unsigned grow_find_buckets(struct node *node, uint32_t *ret_buckets)
 {

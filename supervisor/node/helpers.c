@@ -1,6 +1,5 @@
-/* Each helper is a row of `rows`, and one that isn't configured or installed is NULL. A split has a
- * second archived. webd's listening socket stays open between its processes, so browsers wait
- * instead of being refused. */
+/* Each helper is a row of `rows`. webd's listening socket stays open between its processes, so
+ * browsers wait instead of being refused. */
 #include "supervisor/node/helpers.h"
 
 #include <errno.h>

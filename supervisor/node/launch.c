@@ -57,7 +57,7 @@ void launch_init(struct launch *launch, int argc, char **argv)
         if (fcntl(fds[i], F_GETOWN) == getpid() && fcntl(fds[i], F_GET_SEALS) > F_SEAL_SEAL)
             read_handover(launch, fds[i]);
     }
-    /* What a careless parent left open must not reach the children. */
+    /* Descriptors that a careless parent left open must not reach the children. */
     for (size_t i = 0; i < BUF_COUNT(int, &list); i++) {
         if (is_handed_over(launch, fds[i]) || ports_inherit(&launch->kept, fds[i]))
             (void)fcntl(fds[i], F_SETFD, FD_CLOEXEC);
@@ -239,7 +239,7 @@ static void find_installed(struct launch *launch)
         path = launch->argv[0];
         (void)prctl(PR_SET_NAME, program_invocation_short_name); /* `ps` would show "exe" */
     }
-    char *cwd = get_current_dir_name(); /* with its links, if $PWD has them */
+    char *cwd = get_current_dir_name(); /* The path keeps its links, if $PWD has them. */
     if (path != NULL && path[0] == '/')
         (void)snprintf(launch->installed, PATH_MAX, "%s", path);
     else if (path != NULL && cwd != NULL && strchr(path, '/') != NULL)

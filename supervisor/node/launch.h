@@ -14,7 +14,7 @@
 #include "supervisor/node/process.h"
 
 #define LAUNCH_RUNNING_PROGRAM "/proc/self/exe"
-/* In the environment of a reload's trial: the running node's directories, and the numbers of its
+/* The environment of a reload's trial has the running node's directories, and the numbers of its
  * ports, each between commas. Any version would refuse a name that begins with SIERRADB_. */
 #define RELOAD_DIR     "RELOADING_SIERRADB_DIR"
 #define RELOAD_RUN_DIR "RELOADING_SIERRADB_RUN_DIR"
@@ -28,10 +28,10 @@ enum program_kind { PROGRAM_NETD, PROGRAM_BUCKETD, PROGRAM_WEBD, PROGRAM_ARCHIVE
 struct launch {
     char installed[PATH_MAX]; /* the supervisor's path with its links, which may change later */
     char **argv;
-    struct ports kept; /* by the program before the exec, and not yet in use again */
+    struct ports kept; /* kept by the program before the exec, and not yet in use again */
     struct program programs[PROGRAM_KINDS];
-    struct buf settings; /* as they were loaded, before the node completed them from its data */
-    int copies[OPENER_COPIES]; /* of live files (live_files.h); 0: none */
+    struct buf settings; /* the settings as loaded, before the node completed them from its data */
+    int copies[OPENER_COPIES]; /* copies of live files (live_files.h); 0: none */
     bool is_restart;
     bool was_ready; /* the node is in the switch of a split, and was ready before it */
 };

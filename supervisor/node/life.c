@@ -95,7 +95,7 @@ static _Noreturn void start_again(struct node *node, uint64_t now_ms)
     if (program != NULL)
         exec_for_reload(node);
     else if (node->reload.is_wanted || node->reload.trial != NULL)
-        (void)raise(SIGUSR2); /* It stays pending across the exec. */
+        (void)raise(SIGUSR2); /* The signal stays pending across the exec. */
     launch_restart(&node->launch, node->config);
     log_error(&node->log, "node.not_reloaded", "error=\"%s\"", strerror(errno));
     _exit(EXIT_FAILURE);

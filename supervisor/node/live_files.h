@@ -14,7 +14,7 @@
 struct live_files {
     struct buf seen;    /* the status of each file at the last look */
     struct buf problem; /* names a broken file and the remedy, in one line; empty: none is broken */
-    uint64_t key_id;    /* of archive.key_file when it was first readable; 0: it never was */
+    uint64_t key_id;    /* archive.key_file's id when it was first readable; 0: it never was */
 };
 
 /* Remembers the archive's key, unless that is done. Another key counts as a problem afterwards. */

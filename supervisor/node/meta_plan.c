@@ -1,7 +1,6 @@
 /* Converts the plan of a split between its message and the object "split" in meta.json. `nodes`
  * lists each child's replicas. A plan from the file passes the same checks as one from another
- * process, or gives ERR_CORRUPT. A plan that doesn't belong to the directory's generation is
- * dropped. */
+ * process, or gives ERR_CORRUPT. */
 #include "supervisor/node/meta_plan.h"
 
 #include <ctype.h>

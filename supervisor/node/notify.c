@@ -1,5 +1,4 @@
-/* Sends one datagram to the Unix socket in $NOTIFY_SOCKET. Without that variable nothing is sent,
- * and a failure is only logged. */
+/* Sends the node's state to the Unix socket in $NOTIFY_SOCKET. */
 #include "supervisor/node/notify.h"
 
 #include <errno.h>

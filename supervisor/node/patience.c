@@ -1,5 +1,4 @@
-/* Counts a process's idle time (patience.h). The process hangs when that reaches
- * PATIENCE_IDLE_MS. */
+/* Counts a process's idle time (patience.h). */
 #include "supervisor/node/patience.h"
 
 #include "common/bytes.h"

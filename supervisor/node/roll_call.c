@@ -1,9 +1,7 @@
 /* The netd that is started for a roll call writes its result into a file in memory. `sierradb
  * archive restore` polls with an id. The node runs one roll call at a time, and keeps its result
- * until one with another id begins.
- *
- * The result says what was found at each address; the command judges it. A first start that might
- * begin a second store makes a roll call, too. */
+ * until one with another id begins. A first start that might begin a second store makes a roll
+ * call, too. */
 #include "supervisor/node/roll_call.h"
 
 #include <stdlib.h>

@@ -31,7 +31,7 @@
 #define EXECUTE_MS 1000U
 /* A switch or a removal that the disk has refused is tried again after this time. */
 #define RETRY_MS 2000U
-/* After a switch, readiness overlooks starting processes for at most this time. */
+/* Readiness overlooks starting processes for at most this time after a switch. */
 #define SWITCH_MS_MAX 30000U
 /* A new log begins by writing megabytes of zeros. While clients append, the staged replicas start
  * this far apart, so that those writes don't queue up ahead of the clients' syncs. */
@@ -394,8 +394,8 @@ static void fail(struct node *node, struct buf *why)
 
 /* --- Leftovers --- */
 
-/* On a single node the parents are the only other copy of the events, so they stay until each child
- * has proved that it opens. The replicas come in the order of their buckets. */
+/* A single node's parents are the only other copy of the events, so they stay until each child has
+ * proved that it opens. The replicas come in the order of their buckets. */
 static bool do_buckets_serve(const struct node *node, struct span replicas)
 {
     struct rec_report_replica replica;

@@ -1,5 +1,5 @@
-/* Makes the decisions of split_rules.h. The replaced parents wait in DIR/previous until all
- * children serve. A swap's next step depends only on meta.json and on which directories exist. */
+/* Makes the decisions of split_rules.h. A swap's next step depends only on meta.json and on which
+ * directories exist. */
 #include "supervisor/node/split_rules.h"
 
 #include "common/generation.h"

@@ -1,5 +1,5 @@
-/* At the first start after a switch, the parents move from DIR/buckets to DIR/previous/GENERATION,
- * and the children from DIR/next/buckets to DIR/buckets.
+/* The first start after a switch moves the parents from DIR/buckets to DIR/previous/GENERATION, and
+ * the children from DIR/next/buckets to DIR/buckets.
  *
  * GENERATION is the id that the store has had since the switch, so each split retires its parents
  * to a new name. swap_complete looks which directories exist, takes the first of these steps that

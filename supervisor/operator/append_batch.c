@@ -13,9 +13,9 @@
 #include "supervisor/operator/interrupt.h"
 
 #define BATCH_BYTES_MAX (16U << 20)
-/* Without chains, an import that takes so many pipelines is told why it is slow. */
+/* An import without chains that takes so many pipelines is told why it is slow. */
 #define SLOW_PIPELINES 1000U
-/* After a signal, a node that is silent for so long is no longer waited for. */
+/* A node that is silent for so long after a signal is no longer waited for. */
 #define SILENCE_MS 3000U
 
 struct pipeline {
@@ -126,7 +126,7 @@ void append_batch_fail(struct append_batch *batch, uint64_t number, struct span 
     if (batch->error.len > 0 && batch->error_line <= number)
         return;
     batch->error.len = 0;
-    utf8_put_visible(&batch->error, why); /* It may name streams. */
+    utf8_put_visible(&batch->error, why); /* The error may name streams. */
     batch->error_line = number;
 }
 

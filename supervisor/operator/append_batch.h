@@ -25,22 +25,22 @@ enum line_outcome {
     LINE_STORED,
     LINE_REFUSED,
     LINE_UNKNOWN,
-    LINE_OF_DELETION, /* It is kept or left out, and counts as no event. */
-    LINE_PENDING,     /* It wasn't sent, or is to be sent again. */
-    LINE_EXISTS,      /* Its id is taken, perhaps by its old form. */
+    LINE_OF_DELETION, /* The line is kept or left out, and counts as no event. */
+    LINE_PENDING,     /* The line wasn't sent, or is to be sent again. */
+    LINE_EXISTS,      /* The line's id is taken, perhaps by its old form. */
 };
 
 /* A packed EAPPEND without its head and EXPECTED_VERSION, so that further arguments can follow. */
 struct packed_command {
-    size_t at, len; /* in the batch's `commands` */
-    uint32_t count; /* of its arguments; 0: there is no command */
+    size_t at, len; /* the command's range in the batch's `commands` */
+    uint32_t count; /* the number of its arguments; 0: there is no command */
 };
 
 /* A line as the caller adds it. */
 struct batch_entry {
     uint64_t number;
     const struct event_line *event;
-    const struct event_line *old_form; /* as in batch_line; may be NULL */
+    const struct event_line *old_form; /* see batch_line; may be NULL */
     bool is_deletion;                  /* The event is a placeholder (placeholders.h). */
 };
 
@@ -69,8 +69,8 @@ struct append_batch {
     bool lacks_new;     /* The node doesn't know EXPECTED_VERSION new, nor chains. */
     uint64_t stored;    /* the events of all batches before this one */
     uint64_t stored_to; /* the last line of them */
-    uint64_t old_lines; /* those that an older version has stored in their old form */
-    struct buf error;   /* of the first line that has failed; empty: none has */
+    uint64_t old_lines; /* the lines that an older version has stored in their old form */
+    struct buf error;   /* the error of the first line that has failed; empty: none has */
     uint64_t error_line;
 };
 

@@ -1,8 +1,6 @@
-/* Runs `sierradb cluster add`, `remove`, `keep`, `autoreplace` and `rebalance`.
- *
- * Each sends one change_req. `add` then prints how to start the next node. `remove` polls the
- * cluster's status until the node is known to hold nothing (leaving.c), and fails if the removal is
- * undone or the local node stops answering. */
+/* Runs the commands of change.h. Each sends one change_req. `remove` polls the cluster's status
+ * until the node is known to hold nothing (leaving.c), and fails if the removal is undone or the
+ * local node stops answering. */
 #include "supervisor/operator/change.h"
 
 #include <stdio.h>
@@ -210,9 +208,6 @@ static void print_moving(const struct msg_cluster_reply *reply)
     json_decref(status);
 }
 
-/* leaving_look counts the node's replicas that are moving (`moves`), and those that no other node
- * can take (`stays`). `unheard` is 1 plus the index of an unreachable node because of which this
- * one may still be needed, or 0. */
 static bool wait_until_empty(struct control_client *client, uint64_t node, bool json)
 {
     struct leaving told = {.node = node};

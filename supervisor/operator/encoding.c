@@ -1,12 +1,10 @@
 /* A byte order mark selects UTF-8 or UTF-16 for the input, and is dropped. Without one, a zero
- * among the first two bytes shows UTF-16, since JSON begins with ASCII (RFC 4627). A character that
- * is cut between two pieces waits for its rest. A broken one becomes a lone surrogate, which isn't
- * valid UTF-8. */
+ * among the first two bytes shows UTF-16, since JSON begins with ASCII (RFC 4627). A broken
+ * character becomes a lone surrogate, which isn't valid UTF-8. */
 #include "supervisor/operator/encoding.h"
 
 #include "common/utf8.h"
 
-/* A byte order mark in UTF-8. */
 #define MARK_LEN 3u
 
 static bool begins_with(struct span text, const char *bytes, size_t len);

@@ -68,7 +68,7 @@ bool event_line_parse(struct span line, struct event_memory *memory, struct even
     (void)json_text_next(&line, &value);
     if (!event_line_may_begin(value, error))
         return false;
-    /* What is read out of a line is never longer: so nothing moves that a span points to. */
+    /* Nothing read out of a line is longer than it, so nothing moves that a span points to. */
     buf_reserve(&memory->texts, value.len);
     members = json_text_inside(value);
     while (json_text_next(&members, &name) && json_text_next(&members, &value)) {

@@ -1,6 +1,5 @@
-/* Checks that a subcommand of `sierradb` can work on a data directory, and otherwise says on stderr
- * why not and what to do. The directory must exist, be readable by this user, not belong to the
- * original SierraDB (an earlier program of the same name), and have a meta.json. */
+/* A data directory must exist, be readable by this user, not belong to the original SierraDB
+ * (node/original.h), and have a meta.json. */
 #include "supervisor/operator/explain.h"
 
 #include <dirent.h>

@@ -1,6 +1,5 @@
 /* A group's line in INFO looks like "group0:key=$ce-order,name=billing,consumers=2,lag=3". Its
- * values are percent-encoded, so they contain no separator, and a missing field counts as empty or
- * 0. */
+ * values are percent-encoded, so they contain no separator. */
 #include "supervisor/operator/group_list.h"
 
 #include <ctype.h>

@@ -1,10 +1,6 @@
 /* A removed node that is alive is empty once it has told what it holds, and no replica is listed on
  * it. An unreachable one is empty only if none has been listed for LEAVING_AWAY_MS, all replicas
- * that stay are known, and none is moving.
- *
- * `moves` counts the node's replicas that are being replaced, and `stays` those that no other node
- * can take. `unheard` is the index plus 1 of a node whose replica isn't known yet, and `taken_back`
- * says that the removal was undone. */
+ * that stay are known, and none is moving. */
 #include "supervisor/operator/leaving.h"
 
 void leaving_look(struct leaving *leaving, const struct msg_cluster_reply *reply, uint64_t now_ms)

@@ -1,6 +1,5 @@
-/* Converts metrics from Prometheus's text format to JSON, one line for each value, with its name,
- * type, labels and value. The type is that of the last `# TYPE` comment. The input is the node's
- * own output, and isn't validated. */
+/* Converts metrics to JSON. A value's type is that of the last `# TYPE` comment. The input is the
+ * node's own output, and isn't validated. */
 #include "supervisor/operator/metrics_json.h"
 
 #include "supervisor/operator/json_text.h"

@@ -1,9 +1,7 @@
-/* Each source is scanned backwards in pages that have only numbers and times, and the pages are
- * merged by time until enough events are found.
- *
- * A `position` here is an event's number in its source: a version, a sequence, or a position if the
- * source is the global order. If the selection is `of_all`, the server applies its filter;
- * otherwise the sources are named streams, which are filtered here. */
+/* Finds the last events by pages that have only numbers and times. A `position` here is an event's
+ * number in its source: a version, a sequence, or a position if the source is the global order. If
+ * the selection is `of_all`, the server applies its filter; otherwise the sources are named
+ * streams, which are filtered here. */
 #include "supervisor/operator/newest.h"
 
 #include <stdio.h>

@@ -1,6 +1,4 @@
-/* The counts of parked events come from the local buckets' statistics, added up by group, or from
- * INFO for the whole cluster. The first NOTES_MAX groups each get a note with the commands to run,
- * and the rest are counted. */
+/* Writes the notes on parked events. A node's own counts are added up by group. */
 #include "supervisor/operator/parked_notes.h"
 
 #include "common/cli/text.h"

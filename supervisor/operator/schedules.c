@@ -1,9 +1,6 @@
 /* An import tracks the streams whose last line is a schedule, and those whose last retention
- * setting is in force, and warns of both in the end.
- *
- * A schedule is an event of the type $scheduled, whose copy will have the type `due_name`. A later
- * event in its stream ends the wait. Retention settings appear in an export as records of
- * `$deletions`, the deletion log. */
+ * setting is in force. A later event in its stream ends a schedule's wait. Retention settings
+ * appear in an export as records of `$deletions`, the deletion log. */
 #include "supervisor/operator/schedules.h"
 
 #include <jansson.h>

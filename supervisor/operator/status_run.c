@@ -200,7 +200,6 @@ static enum err reconnect(struct wait *wait, unsigned reply_ms_max)
     return err;
 }
 
-/* Prints the last status, and returns the exit status. */
 static int conclude(struct wait *wait, enum outcome outcome, bool as_json)
 {
     const bool is_current = outcome == OUTCOME_SETTLED || outcome == OUTCOME_UNSETTLED;

@@ -1,7 +1,6 @@
 /* `sierradb verify [DIR]` reads meta.json, checks a backup's SHA256SUMS, and lets verify_bucket
  * check each bucket's files. If there are problems, it says what each bucket would do after a
- * start. The exit status is 0 if all is well, 1 for problems, and 2 if the check couldn't be made,
- * also because a split has switched to more buckets meanwhile. */
+ * start. The check can't be made if a split has switched to more buckets meanwhile. */
 #include "supervisor/operator/verify.h"
 
 #include <dirent.h>
@@ -116,7 +115,7 @@ static bool read_meta(struct verify *verify)
     fprintf(stderr, "%.*s", (int)error.len, (char *)error.ptr);
     buf_clear(&error, 0);
     if (err == ERR_OK && datadir_check_numbers(verify->dir, &error) != ERR_OK)
-        verify->refused = strndup((char *)error.ptr, error.len - 1); /* without its newline */
+        verify->refused = strndup((char *)error.ptr, error.len - 1); /* The newline is dropped. */
     buf_release(&error);
     if (err == ERR_OK && verify->refused == NULL)
         check_sums(verify);
