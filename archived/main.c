@@ -52,7 +52,7 @@ static int run_task(struct archive *archive, const struct log *log)
 
 static int serve_task(struct program *program, const struct msg_archive_task *task)
 {
-    /* For `verify`, 1 means corruption, and 2 that the check couldn't be made. */
+    /* The exit status of `verify` is 1 for corruption, and 2 if the check couldn't be made. */
     int status = task->task == ARCHIVE_TASK_VERIFY ? 2 : EXIT_FAILURE;
     struct buf text = {0};
     output_guard(status);

@@ -24,7 +24,7 @@
  *
  * A point's idx is 0 if the leader can't give one yet, and its confirmed_ms is a time at which it
  * surely had all committed entries. A stop first *looks* at the cluster, then *cuts*, and then
- * waits until that cut is shipped. wanted_position is a cut that another node's stop waits for. */
+ * waits until that cut is shipped. */
 #include "archived/core/cycles.h"
 
 #include <stdlib.h>

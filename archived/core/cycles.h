@@ -45,7 +45,7 @@ struct cycles {
     int64_t due_ms;         /* when that action is due */
     bool is_woken;          /* The next cycle is due at once. */
     struct stop stop;
-    /* Until this time after the start, a cycle that fails to get a cut is repeated soon. */
+    /* A cycle that fails to get a cut is repeated soon, until this time after the start. */
     int64_t young_until_ms;
     int64_t cut_due_ms;
     int64_t recut_ms;          /* when a cut that a stop waits for is taken again */

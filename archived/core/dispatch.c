@@ -54,7 +54,6 @@ void dispatch_release(struct dispatch *dispatch)
     *dispatch = (struct dispatch){0};
 }
 
-/* A cut with the first_idx 0 is none. */
 void dispatch_tell(struct dispatch *dispatch, uint32_t bucket, const struct bucket_news *news,
                    int64_t now_ms)
 {

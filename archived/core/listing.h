@@ -62,8 +62,8 @@ static inline struct listed *listing_at(const struct listing *listing, size_t i)
     return &BUF_ITEMS(struct listed, &listing->objects)[i];
 }
 
-/* Returns the entry up to which the object is *clean*: it has no content that the entries up to
- * there erase. That is at least `after`, because an entry erases only earlier ones. */
+/* Returns the entry up to which the object is clean (name.h). That is at least `after`, because an
+ * entry erases only earlier ones. */
 static inline uint64_t listed_clean_idx(const struct listed *object)
 {
     const struct object_name *name = &object->name;

@@ -6,7 +6,7 @@
 
 #include "common/bytes.h"
 
-#define OBJECT_NAME_SIZE 160U /* with the NUL */
+#define OBJECT_NAME_SIZE 160U /* includes the NUL */
 
 /* An object has the committed entries in (after, last], perhaps none. It never changes. */
 struct object_name {

@@ -1,6 +1,5 @@
-/* This file has the order of the planner's work, and the shipping of new entries. Each step is
- * derived anew from the listing and the facts of the log. The first of these that has something to
- * do goes next:
+/* Orders the planner's work, and ships new entries. Each step is derived anew from the listing and
+ * the facts of the log. The first of these that has something to do goes next:
  *
  * 1. List the objects, once in a term, and judge whose they are (ownership.c).
  * 2. Ship the entries after the archive's end, up to the current cut.
@@ -121,7 +120,7 @@ static void choose_maintenance(struct plan *plan, struct step *step)
 }
 
 /* A cut whose position the archive lacks gets an object even if there are no new entries, since
- * only an object's name records a cut. A first_idx of 0 means that there is no cut. */
+ * only an object's name records a cut. */
 static bool ship_step(struct plan *plan, struct step *step)
 {
     if (plan->state == PLAN_UNLISTED)
@@ -287,8 +286,7 @@ void plan_on_ended(struct plan *plan, const struct step *step, const struct step
     work_on_ended(plan, step, result, now_ms);
     if (step->kind == STEP_FETCH && result->err == ERR_IO)
         scrub_on_refused(plan, step, now_ms);
-    /* A failed upload may still arrive, so a proof of erasure needs a listing after that time.
-     * ERR_READ means that no request was sent. */
+    /* A failed upload may still arrive, so a proof of erasure needs a listing after that time. */
     if (step->kind != STEP_WRITE || result->err == ERR_OK || result->err == ERR_READ)
         return;
     plan->in_flight_until_ms = now_ms + (int64_t)plan->config.in_flight_ms_max;

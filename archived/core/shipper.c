@@ -1,4 +1,4 @@
-/* For each piece of news about its bucket (dispatch.h), the shipper:
+/* A shipper takes each piece of news about its bucket (dispatch.h), and:
  *
  * 1. drops the listing if the generation has changed;
  * 2. restarts the plan if the term or the generation is new;

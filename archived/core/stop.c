@@ -8,9 +8,6 @@
  * 3. It waits until the leaders report the target for all buckets.
  * 4. If the store ends, and the node's own logs have later events by then, it goes back to step 2.
  *
- * If an obstacle rules a cut out, such as a lost quorum, it only waits for the upload of the
- * entries of the buckets that it leads.
- *
  * Invariant: the reported cut is one that the leaders have reported. The supervisor calls the stop
  * complete by that cut alone (archive_stop_is_complete), however the stop has ended. */
 #include "archived/core/stop.h"
@@ -73,7 +70,6 @@ static void look_at_cluster(struct stop *stop, const struct stop_facts *facts)
         else if (!voters.leader_ships || shipped.state >= ARCHIVE_BLOCKED)
             status->obstacle = STOP_OBSTACLE_LEADER;
     }
-    /* The leaders have different storages or keys, so no restore gets all buckets. */
     if (archive_is_split(facts->cluster)) {
         status->cut = 0;
         status->obstacle = STOP_OBSTACLE_LEADER;

@@ -1,9 +1,7 @@
-/* Chooses the generation for a restore that names none. A generation's `cut` is the latest that all
- * its buckets have, and highest_cut that of any.
+/* Chooses the generation for a restore that names none.
  *
- * A store's newest generation is in service, and has no successor that is. Unless the archive has
- * exactly one such generation, nothing is chosen. The choice begins there and, without takes_all,
- * goes back to the predecessor in two cases:
+ * A store's newest generation is in service, and has no successor that is. The choice begins there
+ * and, without takes_all, goes back to the predecessor in two cases:
  *
  * 1. The predecessor reaches --until. It may have content that was compacted before the split.
  * 2. Only some buckets have a cut yet, and none is far ahead of the predecessor. A successor that

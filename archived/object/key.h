@@ -21,7 +21,7 @@ struct archive_key {
 /* The two readings of archive.key_file. A key's id is 0 if its text is too short. */
 struct archive_key_file {
     struct archive_key bare;
-    struct archive_key misread; /* its id is also 0 if both readings agree */
+    struct archive_key misread; /* the id is also 0 if both readings agree */
     bool is_composite;          /* the bare key has several lines, quotes or a likely comment */
 };
 

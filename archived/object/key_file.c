@@ -10,7 +10,7 @@
 #include "common/secret_file.h"
 #include "common/utf8.h"
 
-/* At most this many lines on each side of a key are combined with it. */
+/* A key is combined with at most this many lines on each side of it. */
 #define NEIGHBOURS_MAX 32U
 
 static struct buf decode(struct span bytes);

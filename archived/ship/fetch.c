@@ -1,7 +1,5 @@
-/* Reads one object back, and judges it.
- *
- * An object's authentication tag covers all its bytes and its name, so its entries needn't be
- * unpacked. */
+/* Reads one object back, and judges it. Its authentication tag covers all its bytes and its name,
+ * so its entries needn't be unpacked. */
 #include "archived/ship/fetch.h"
 
 #include "archived/object/object.h"

@@ -1,5 +1,4 @@
-/* Checks that the key files still hold every key that the archive needs, by reading their ids again
- * and comparing them with the keys that were loaded at the start.
+/* Compares the ids in the key files with the keys that were loaded at the start.
  *
  * A rotation changes both files before the restart, so a key may be in either of them. The current
  * key is always needed, and an old one only while some object is encrypted with it.

@@ -2,13 +2,12 @@
  * replicas (bucketd/core/log/history.h).
  *
  * Compaction replaces segment files. Each segment has a stamp, derived from its header, which
- * changes then; local_look compares the stamps and tells the plan which entries were rewritten.
+ * changes then.
  *
- * local_read takes the entries in (step->after, step->last], as many as fit into bytes_max. If the
- * step has a cut, it goes on to the last entry at or below that position. Before an upload, it
- * checks that each prepare of a two-phase commit that compaction has emptied is settled by
- * step->settled_by_idx, and sets lacks_parts otherwise: a restore could then neither complete that
- * transaction nor find its events. A segment's `after` is the last entry before it. */
+ * If a step has a cut, local_read goes on to the last entry at or below that position. Before an
+ * upload, it checks that each prepare of a two-phase commit that compaction has emptied is settled
+ * by step->settled_by_idx, and sets lacks_parts otherwise: a restore could then neither complete
+ * that transaction nor find its events. */
 #include "archived/ship/local.h"
 
 #include "bucketd/core/log/prepare.h"
@@ -16,7 +15,6 @@
 #include "bucketd/readonly/cut_point.h"
 #include "bucketd/readonly/disk_read.h"
 
-/* The state of one call of local_read. */
 struct pass {
     struct local_log *log;
     struct history_read *cursor;
@@ -158,8 +156,6 @@ uint64_t local_rewritten_idx(const struct local_log *log)
 enum err local_read(struct local_log *log, struct local_reading *reading)
 {
     const struct step *step = reading->step;
-    /* Shipping and other work each prefer their own cursor, because a seek reads much of a
-     * segment. */
     unsigned cursor = step->work == WORK_SHIP ? 0 : 1;
     while (log->is_reading[cursor])
         cursor = (cursor + 1) % PLAN_SLOTS;

@@ -1,8 +1,6 @@
 /* Downloads another node's object when archived/core/peer.c says so. If it is missing, the thread
- * also lists its bucket, because a merge may have replaced it.
- *
- * The first sample starts the thread, which never ends. One lock guards the check. It isn't held
- * during requests. */
+ * also lists its bucket, because a merge may have replaced it. One lock guards the check. It isn't
+ * held during requests. */
 #include "archived/ship/peer_reader.h"
 
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* Each worker takes a task from the dispatch, reads the bucket's mailbox, carries out one step of
  * its plan, and files a report. If the report has changed, it wakes the main thread through
- * wake_fd. The threads never end, and share one rate limit for reading logs, archive.bytes_per_s,
- * and one share of the node's budget.
+ * wake_fd. The threads share one rate limit for reading logs, archive.bytes_per_s, and one share of
+ * the node's budget.
  *
  * One lock guards the dispatch, and one each bucket. A thread that needs both takes the bucket's
  * first. */
@@ -142,8 +142,6 @@ static struct dispatch_task take_task(struct workers *workers)
     return task;
 }
 
-/* MAIL_RELEASE says that the node has lost the bucket's leadership. With MAIL_PASS, the task ends
- * without a step, because a new term waits for the steps of the old one. */
 static void run_task(struct workers *workers, const struct dispatch_task *task,
                      struct storage *storage, struct buf *object)
 {

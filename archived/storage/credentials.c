@@ -1,9 +1,6 @@
 /* Credentials are parsed from AWS's INI file as editors and shells of any system write it: with any
- * line ending, quotes, comments after a value, or `export`. A value must be printable ASCII, so
- * none can break a header.
- *
- * A role's credentials are renewed long before their end, so that their provider may be down for a
- * while. */
+ * line ending, quotes, comments after a value, or `export`. A role's credentials are renewed long
+ * before their end, so that their provider may be down for a while. */
 #include "archived/storage/credentials.h"
 
 #include <strings.h>

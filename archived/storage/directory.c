@@ -158,8 +158,7 @@ static enum err get(struct storage *storage, const char *key, uint64_t bytes_max
     return err;
 }
 
-/* Erased content must not come back after a power cut, so the folder is synced. That holds for a
- * missing file too: an earlier try may have failed at the sync. */
+/* The folder is synced for a missing file too: an earlier try may have failed at the sync. */
 static enum err remove_file(struct storage *storage, const char *key)
 {
     const struct layout_path path = path_of(storage, key);

@@ -1,5 +1,4 @@
-/* The HTTP connection is kept between requests. A reply of any status is a success here. A failed
- * certificate check is ERR_IO, and any other failure ERR_AGAIN.
+/* Sends HTTP requests. A failed certificate check is ERR_IO, and any other failure ERR_AGAIN.
  *
  * A request ends when it has been silent for a while, or has missed its deadline. The deadline
  * grows with the bytes that were transferred, so one setting suits objects of any size, and a

@@ -1,5 +1,4 @@
-/* Pauses before a request is repeated (retry.h), and announces a long wait on stderr. Only a
- * storage that is marked `is_patient` retries, as those of the command-line tools do. */
+/* Repeats requests (retry.h), but only if the storage `is_patient`, as the command line's is. */
 #include "archived/storage/retry.h"
 
 #include <stdio.h>

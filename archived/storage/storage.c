@@ -1,5 +1,4 @@
-/* Each request to the storage goes through storage->ops, and is repeated as retry.c decides; a
- * repeated listing starts afresh. The archive's layout is:
+/* Sends requests through storage->ops, with retries (retry.h). The archive's layout is:
  *
  * - GENERATION/ is one store's folder.
  * - GENERATION/NNNNN/ has the objects of one bucket.

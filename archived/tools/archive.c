@@ -130,7 +130,6 @@ bool archive_list(struct archive *archive)
         storage_read_buckets(archive->storage, archive->generation, &folders) == ERR_OK;
     for (size_t i = 0; i < BUF_COUNT(uint32_t, &folders) && is_listed; i++) {
         const uint32_t bucket = BUF_ITEMS(uint32_t, &folders)[i];
-        /* The number of buckets is a power of two. */
         while (archive->bucket_count <= bucket && bucket < BUCKET_COUNT_MAX)
             set_bucket_count(archive, (uint32_t)max_u64(2ULL * archive->bucket_count, 1));
         is_listed = bucket >= BUCKET_COUNT_MAX ||

@@ -144,8 +144,8 @@ static struct fetch *next_object(struct checking *checking, uint32_t bucket, siz
     return fetch_queue_wait(&checking->queue);
 }
 
-/* Checks all objects of one bucket. An object that is missing was merged, unless the next listing
- * still has it. Returns only errors of the storage; corruption goes into `problems`. */
+/* Checks all objects of one bucket. Returns only errors of the storage; corruption goes into
+ * `problems`. */
 static enum err check_objects(struct checking *checking, uint32_t bucket)
 {
     const struct listing *listing = &checking->archive->listings[bucket];

@@ -33,7 +33,6 @@ struct selection {
     struct boundary tip;
 };
 
-/* One walk back from a tip. */
 struct walk {
     const struct archive *archive;
     struct storage *storage;

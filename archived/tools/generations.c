@@ -80,7 +80,6 @@ static void count_key(json_t *counts, uint64_t key_id)
                         json_integer(json_integer_value(json_object_get(counts, id)) + 1));
 }
 
-/* Returns the number of objects by the id of their key. */
 static json_t *count_by_key(const struct archive *archive)
 {
     json_t *counts = json_object();

@@ -1,6 +1,5 @@
 /* The journal is an array of records, in the order of their entries. A record holds for the entries
- * from its `after` up to its `last`, or up to the next record if that begins earlier. It also has
- * their *provenance*: what the finished restore must know of them, such as their data format. */
+ * from its `after` up to its `last`, or up to the next record if that begins earlier. */
 #include "archived/tools/journal.h"
 
 #include <xxhash.h>

@@ -14,7 +14,7 @@
 #include "archived/tools/archive.h"
 #include "bucketd/core/log/log.h"
 
-/* What the finished restore must know about a range of entries, or about all of them. */
+/* The facts that the finished restore needs about a range of entries, or about all of them. */
 struct provenance {
     uint64_t data_format;
     /* Entries came from an older copy than the chosen object, with other content. */

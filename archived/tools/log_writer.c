@@ -19,7 +19,6 @@
 #define DISK_ID_FOR_NOW 1U
 #define BATCH_BYTES     (256U << 10)
 
-/* One pass over a segment of an earlier run. */
 struct rereading {
     struct log_writer *writer;
     uint64_t valid_idx;

@@ -7,7 +7,7 @@
 #include "archived/tools/forks.h"
 #include "bucketd/core/repair/rewrite.h"
 
-/* What the rest of the restore needs to know of the log. */
+/* The facts about the log that the rest of the restore needs. */
 struct log_facts {
     struct wal_point last;
     struct wal_point kept; /* the writer's entry kept_idx, if the log has it */

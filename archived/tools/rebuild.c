@@ -353,9 +353,9 @@ static enum err take_entries(struct work *work, struct object_reader *reader, ui
 
 /* --- Step 4 --- */
 
-/* With --until, an entry comes from the object that has most of its content, which undoes a later
- * deletion. A prepare always does, because the archive may lack the entry that settles it. The
- * restored node's compaction empties it again. */
+/* An entry comes from the object that has most of its content if --until is given, which undoes a
+ * later deletion. A prepare always does, because the archive may lack the entry that settles it.
+ * The restored node's compaction empties it again. */
 static enum err choose_content(struct work *work, const struct object_reader *source,
                                struct wal_record *record)
 {
