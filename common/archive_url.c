@@ -1,8 +1,5 @@
-/* Parses the archive's URL, the S3 endpoint, the provider of credentials and the proxy.
- *
- * S3 addresses may have only characters that no server or library encodes in its own way. A
- * provider may use plain HTTP only on a loopback or link-local address, so that credentials never
- * cross a network unencrypted. */
+/* Parses the archive's URL, the S3 endpoint, the provider of credentials and the proxy. S3
+ * addresses may have only characters that no server or library encodes in its own way. */
 #include "common/archive_url.h"
 
 #include <arpa/inet.h>

@@ -34,7 +34,6 @@ static inline bool archive_url_is_s3(const char *text)
     return strncmp(text, ARCHIVE_S3_SCHEME, strlen(ARCHIVE_S3_SCHEME)) == 0;
 }
 
-/* Parses archive.url. */
 const char *archive_url_parse(const char *text, struct archive_url *ret_url);
 /* Parses archive.endpoint. *ret_host includes the port, if there is one. */
 const char *archive_endpoint_parse(const char *text, struct span *ret_host);

@@ -22,7 +22,7 @@ enum background_kind {
     BACKGROUND_SCRUB,
     BACKGROUND_SEARCH,
     BACKGROUND_SPLIT,
-    BACKGROUND_COPY, /* for a new replica */
+    BACKGROUND_COPY, /* a copy for a new replica */
     BACKGROUND_ARCHIVE,
     BACKGROUND_KINDS
 };
@@ -36,7 +36,7 @@ enum background_kind {
 
 /* A zeroed struct is valid. The masks have a bit for each worker, and one for appends. */
 struct budget {
-    uint32_t seen, seen_before; /* in the current window of time, and in the one before it */
+    uint32_t seen, seen_before; /* the masks of this window of time, and of the one before */
     uint64_t window_end_ns;
     /* Each worker's part of a CPU, or 0 for no limit. The supervisor renews it only for processes
      * with workers, so the first step after a pause may go by an outdated one. */

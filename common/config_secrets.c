@@ -68,7 +68,7 @@ enum err config_need_secret(struct config *config, struct buf *error)
     enum err err = ERR_OK;
     if (config->cluster.secret[0] == '\0' && access(source.path, F_OK) == 0) {
         err = read_secret(config, &source, error);
-        /* This key tells netd that the secret is a file's line. */
+        /* The key for the file tells netd that the secret is a file's line. */
         if (err == ERR_OK)
             err = config_assign(config, config_key_find("cluster", "secret_file"), source.path,
                                 ORIGIN_DEFAULT, "default", error);
@@ -104,7 +104,6 @@ enum err config_check_secrets(const struct config *config, struct buf *error)
     return ERR_OK;
 }
 
-/* The file is read only if there is no secret yet. */
 static enum err read_secret(struct config *config, const struct source *source, struct buf *error)
 {
     if ((*source->secret)[0] != '\0' || source->path[0] == '\0')
@@ -126,7 +125,7 @@ static enum err read_text(const struct config *config, const struct source *sour
 {
     const char *section = source->section;
     const char *name = source->name;
-    /* Without O_NONBLOCK, opening a FIFO would wait for its writer. */
+    /* O_NONBLOCK keeps the opening of a FIFO from waiting for its writer. */
     const int fd = open(source->path, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
     if (fd < 0)
         return config_refuse(config, error, section, name,

@@ -1,6 +1,4 @@
-/* Replaces a small file atomically and durably, with blocking system calls. The content goes to
- * NAME.new, which is synced and renamed, and then the directory is synced. After a crash, NAME has
- * either its old content or the new one. */
+/* Writes small files durably, with blocking system calls. */
 #include "common/datadir_write.h"
 
 #include <errno.h>

@@ -1,5 +1,4 @@
-/* Makes, prints and parses generations. A name is like 20261230-052737-ffffff, or "initial" for a
- * store's first. Only a name that prints back the same is accepted. */
+/* Makes, prints and parses generations. */
 #include "common/generation.h"
 
 #include <stdio.h>

@@ -1,5 +1,4 @@
-/* Writes and reads JSON strings. The control characters that writing escapes include DEL and C1.
- * Reading joins surrogate pairs. */
+/* Writes and reads JSON strings. Writing also escapes DEL and C1; reading joins surrogate pairs. */
 #include "common/json_quote.h"
 
 #include "common/utf8.h"

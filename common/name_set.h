@@ -6,7 +6,7 @@
 
 /* A zeroed set is empty, and the struct may be moved. */
 struct name_set {
-    struct hash_index index; /* Its seed must be random if clients choose the names. */
+    struct hash_index index; /* The index's seed must be random if clients choose the names. */
     size_t count;
 };
 

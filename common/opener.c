@@ -16,7 +16,7 @@
 #include "common/assert.h"
 
 #define REPLY_MS_MAX 1000
-/* This bit of a request asks for the file's copy. */
+/* A request with this bit asks for the file's copy. */
 #define REQUEST_COPY 0x80U
 
 struct serving {

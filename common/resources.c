@@ -1,8 +1,5 @@
-/* Finds the limits on this process's open files and memory.
- *
- * The memory is the machine's, lowered by the limit of the process's cgroup and of each group above
- * it, in version 1 or 2. A group's file pages count as available, because the kernel takes them
- * back. A file that can't be read imposes no limit. */
+/* Finds the limits on this process's open files and memory. A cgroup's file pages count as
+ * available, because the kernel takes them back. */
 #include "common/resources.h"
 
 #include <errno.h>
@@ -103,9 +100,8 @@ static bool names_memory(const char *line)
            strchr(":,", name[-1]) != NULL && strchr(":,", name[strlen("memory")]) != NULL;
 }
 
-/* Lowers the memory to the limits of the group and of all groups above it. A container may see its
- * own group as the mount's root. Only version 1 then tells the limit of the hidden groups, such as
- * that of an ECS task. */
+/* A container may see its own group as the mount's root. Only version 1 then tells the limit of the
+ * hidden groups, such as that of an ECS task. */
 static void lower_by_groups(struct memory *memory, const char *mount,
                             const struct cgroup_names *names, char *group)
 {

@@ -1,5 +1,4 @@
-/* Parses and applies deletion.rules and deletion.streams. A rule is PATTERN=DAYSd or
- * PATTERN=EVENTS, and the first one whose glob pattern matches a stream applies.
+/* Parses and applies deletion.rules and deletion.streams.
  *
  * A comma or semicolon is a *separator* only at the end of a word, and not after a backslash.
  * Inside a word it stays a part of the pattern: split there, `geo-*,*` would let clients delete

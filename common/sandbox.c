@@ -4,8 +4,8 @@
  * - Landlock allows only the listed paths. Newer kernels also restrict TCP and signals.
  * - seccomp denies a list of dangerous system calls, and all other kinds of sockets.
  *
- * A mechanism that the kernel lacks is skipped, and sandbox_missing names it. Both use Linux's own
- * calls and constants, because the headers of Debian 12 know less than its kernel may. */
+ * Both use Linux's own calls and constants, because the headers of Debian 12 know less than its
+ * kernel may. */
 #include "common/sandbox.h"
 
 #include <errno.h>

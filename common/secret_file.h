@@ -19,14 +19,14 @@
 
 struct secret_line {
     struct span bare;
-    struct span written; /* with its indent and its comment, but without trailing blanks */
-    unsigned number;     /* from 1 */
+    struct span written; /* the line with its indent and comment, but no trailing blanks */
+    unsigned number;     /* counted from 1 */
 };
 
 /* An iterator over the secrets of a text. */
 struct secret_reader {
     struct span rest;
-    unsigned number;         /* of the last line taken */
+    unsigned number;         /* the number of the last line taken */
     const uint8_t *promoted; /* the start of the comment that is the file's secret, or NULL */
 };
 

@@ -1,5 +1,5 @@
 /* The heap is a binary min-heap by time. Each timer knows its place in it, counted from 1, with 0
- * for one that isn't set. A timer is removed before it fires, so its callback may set it again. */
+ * for one that isn't set. */
 #include "common/timers.h"
 
 static void settle(struct timers *timers, struct timer *timer);

@@ -1,6 +1,4 @@
-/* A bucket's state in the archive is that of the live node with the highest term. An erasure counts
- * as done on a node only if its live replica says so, the node is known to have none, or it was
- * removed and is gone. The command line and netd share these functions and texts. */
+/* Draws conclusions about the archive and about erasures from the nodes' reports. */
 #include "proto/archive.h"
 
 const char *archive_wait_text(uint64_t waits)
@@ -106,8 +104,7 @@ bool archive_is_on(const struct msg_cluster_reply *cluster)
     return false;
 }
 
-/* Finds a bucket's state. The highest term wins, because a former leader's note may be a second
- * old. */
+/* The highest term wins, because a former leader's note may be a second old. */
 bool archive_find_bucket(const struct msg_cluster_reply *cluster, uint64_t bucket,
                          struct rec_shipped_bucket *ret_bucket)
 {
@@ -126,8 +123,6 @@ bool archive_find_bucket(const struct msg_cluster_reply *cluster, uint64_t bucke
     return is_found;
 }
 
-/* Finds the next live node after this one, in a ring by index, that offers a `sample`: the name of
- * a recent object of its own, which this node reads to check that both use the same archive. */
 bool archive_find_peer(const struct msg_cluster_reply *cluster, struct rec_report_node *ret_peer)
 {
     struct rec_report_node node;
@@ -143,9 +138,8 @@ bool archive_find_peer(const struct msg_cluster_reply *cluster, struct rec_repor
     return nearest != 0;
 }
 
-/* Returns up to which entry a node has erased a bucket's content: 0 if that is unknown, and
- * UINT64_MAX if the node doesn't count. A replica's report from before it became unreachable is
- * ignored, because it may come back with older files. */
+/* A replica's report from before it became unreachable is ignored, because it may come back with
+ * older files. */
 uint64_t erased_idx_on(const struct msg_cluster_reply *cluster, const struct rec_report_node *node,
                        uint64_t bucket)
 {

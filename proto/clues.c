@@ -1,10 +1,7 @@
 /* Indexes each waiter (a *set*) by the hashes of its clues. An event looks up those of its own
  * tags, type, key and partition, and of each piece of its stream's name that is as long as some
  * clue. Only the sets that are found run their filters. So no wanted event is missed, and a wrong
- * find costs only time.
- *
- * A set has up to two filters, which an event must both pass. Events come in batches: a set that is
- * found gets a bit for each event that it may want. */
+ * find costs only time. */
 #include "proto/clues.h"
 
 #include <stdlib.h>

@@ -65,17 +65,17 @@ enum deletion_flags {
 /* The result for one version that was to be erased. OUTCOME_NEEDED: a consumer group needs it. */
 enum deletion_outcome { OUTCOME_NO_EVENT, OUTCOME_ERASED, OUTCOME_NEEDED };
 
-/* What a deletion has done to one stream. */
+/* The effect of a deletion on one stream. */
 struct deleted_stream {
     struct uuid partition_key;
     struct span name;
     uint64_t first;        /* the first version that isn't trimmed */
-    bool has_risen;        /* This deletion has raised `first`. */
+    bool has_risen;        /* whether this deletion has raised `first` */
     uint64_t erased_below; /* The versions below it are erased. */
     struct span versions;  /* further erased versions, each a little-endian u64 */
 };
 
-/* These three append the metadata: its beginning, each stream, and its end. `setting` is the
+/* The next three append the metadata: its beginning, each stream, and its end. `setting` is the
  * stream's new retention setting, or NULL if that hasn't changed. */
 void deletion_metadata_begin(struct buf *out, uint64_t entry);
 void deletion_metadata_add(struct buf *out, const struct deleted_stream *stream);

@@ -1,6 +1,4 @@
-/* Writes, checks and reads lists of extensions. In a valid list, a command's record comes first.
- * The kinds below EXTENSION_RETENTION are content, and the others occur only in `$deletions`.
- * Readers check an item before they use it. */
+/* Writes, checks and reads lists of extensions. The kinds below EXTENSION_RETENTION are content. */
 #include "proto/extensions.h"
 
 #include "common/limits.h"

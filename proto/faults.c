@@ -1,5 +1,4 @@
-/* Each kind of fault has a name for metrics, a description, and a flag for whether it makes the
- * node unready. A fault's reason is cut to one short line, so that it fits into the statistics. */
+/* Describes each kind of fault, and says whether it makes the node unready. */
 #include "proto/faults.h"
 
 const struct fault_kind *fault_kind(enum fault fault)

@@ -4,8 +4,8 @@
  * items. Only the items that one of them *triggers* are then tested. An item's triggers are its tag
  * that the fewest other items share, or all of its names if those are as rare.
  *
- * A pattern's *prefix* is its literal text before the first wildcard. Each sorted prefix has in
- * `shorter` the index of the nearest earlier one that it begins with, or -1. */
+ * Each sorted prefix has in `shorter` the index of the nearest earlier one that it begins with, or
+ * -1. */
 #include "proto/filter.h"
 
 #include <stdlib.h>
@@ -29,8 +29,8 @@
  * follows. Of all words with one text, the first in sorted_words is their *representative*. */
 struct filter_link {
     uint16_t representative;
-    uint16_t uses, first_trigger; /* of a representative: the words with its text */
-    uint16_t item, next_trigger;  /* of a trigger */
+    uint16_t uses, first_trigger; /* a representative's count of words; its first trigger */
+    uint16_t item, next_trigger;  /* a trigger's item, and the next trigger */
 };
 
 /* One bit for each word. */
@@ -428,7 +428,6 @@ static bool has_key(const struct filter *filter, const struct filter_event *even
     return uuid_equal(&key, &filter->key);
 }
 
-/* Estimates the work of testing this event, roughly in nanoseconds. */
 uint64_t filter_cost(const struct filter *filter, const struct filter_event *event)
 {
     const uint64_t plain =

@@ -1,10 +1,5 @@
-/* Each filter has its gaps in one array, by partition and number. Gaps never touch each other. A
- * gap covers [from, to), in a partition's sequences or, with GAP_OF_ORDER as its partition, in
- * positions.
- *
- * The caller shows each new event, and one that the filter may want closes its open gaps there.
- * Only a costly scan adds a gap, whereas any scan extends one. Forgetting is always safe, and
- * begins when GAPS_BYTES_MAX is exceeded. */
+/* Each filter has its gaps in one array, by partition and number. Gaps never touch each other.
+ * Forgetting is always safe, and begins when GAPS_BYTES_MAX is exceeded. */
 #include "proto/gaps.h"
 
 #include <stdlib.h>

@@ -1,6 +1,4 @@
-/* Helpers for the messages about consumer groups. They pack and read *places* (an event's partition
- * and number), check a group's packed settings against their limits, and percent-encode a name so
- * that it can stand in a line of INFO or of the statistics. */
+/* Packs and checks the parts of the messages about consumer groups. */
 #include "proto/groups.h"
 
 #include "common/limits.h"

@@ -1,7 +1,4 @@
-/* Parses and prints the keys of Redis's commands. A key without a leading $ is a stream, and so is
- * $deletions-N. $partition-N is a partition. $all, $ce-CATEGORY, $et-TYPE and $tag-TAG span all
- * partitions (KEY_OF_GROUPS), and key_pack_filter gives the filter that each stands for. Any other
- * key with $ is KEY_NONE. A parsed key has views into its text. */
+/* Parses and prints the keys of Redis's commands. */
 #include "proto/key.h"
 
 #include "common/stream_name.h"

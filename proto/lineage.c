@@ -1,5 +1,5 @@
 /* A checkpoint is valid up to the lowest `shared` of all histories after its own, and not at all if
- * it is of another store. A bare one is cut only if it lies in a range that a restore has dropped.
+ * it is of another store.
  *
  * A history's record has `shared`, the position up to which it agrees with the history before it,
  * and `parent`, the generation of its backup. The restore has dropped the positions in (restored,
@@ -21,9 +21,9 @@ static bool has_history(struct span lineage, uint64_t id);
 static bool began_after_backup(struct span lineage, uint64_t id);
 static uint64_t shared_with(const struct rec_history *history, uint64_t before);
 
-/* Makes the id of a first history, or returns 0 if nothing identifies the store. A store that began
- * as a single node has a random cluster id, but may not have begun the log yet. A cluster's id is
- * only a hash of its name, so the log's bootstrap id, `birth`, is used instead. */
+/* A store that began as a single node has a random cluster id, but may not have begun the log yet.
+ * A cluster's id is only a hash of its name, so the log's bootstrap id, `birth`, is used
+ * instead. */
 uint64_t lineage_first_id(const struct uuid *cluster_id, uint64_t birth, uint32_t random)
 {
     const bool is_random = cluster_id->bytes[6] >> 4 == UUID_VERSION_RANDOM;

@@ -1,5 +1,4 @@
-/* A pattern that would silently match nothing is refused with what to write instead. A name is
- * escaped to match only itself, and a category becomes NAME[-:]*. */
+/* Checks and builds the patterns of streams' names. */
 #include "proto/pattern.h"
 
 #include "common/stream_name.h"
@@ -31,7 +30,6 @@ void pattern_of_category(struct span category, struct buf *out)
     buf_printf(out, "[-:]*");
 }
 
-/* Returns what to write instead of a key, or NULL if the text is a pattern. */
 static const char *advice_for(struct span text)
 {
     struct uuid key;

@@ -1,6 +1,4 @@
-/* Derives an event's id from the REQUEST id, its stream and key, and its number. The *older* id is
- * the one that the event would have got from the idempotency key "REQUEST-NUMBER", which ECOMMIT's
- * COMPAT also looks for. request_ids_of_earlier lists the ids for the first few numbers. */
+/* Derives the event ids of an ECOMMIT from its REQUEST id, as request_ids.h describes. */
 #include "proto/request_ids.h"
 
 #include "common/limits.h"

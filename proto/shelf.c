@@ -1,8 +1,5 @@
 /* Writes and reads the ring and the hash table of the read cache.
  *
- * A partition's watermark rises only when a whole transaction is there, so readers never see part
- * of one. The *level* is the time until which the shelf may be taken as current.
- *
  * Everything shared is read and written in words, which a reader acquires and the writer releases.
  * So a reader that has seen a word of a new event also sees that the tail has moved. */
 #include "proto/shelf.h"

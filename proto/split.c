@@ -1,8 +1,6 @@
-/* Reads and checks a split's plan, and checks that the wanted count and a node's disk allow one.
- *
- * In a valid plan both counts are powers of two, there are more children than parents, and the
- * store gets a new generation. Each child has the same number of different nodes, packed as 16-bit
- * numbers. Only a plan that has switched may lack the nodes. */
+/* Reads and checks a split's plan. In a valid plan both counts are powers of two, there are more
+ * children than parents, and the store gets a new generation. Each child has the same number of
+ * different nodes, packed as 16-bit numbers. */
 #include "proto/split.h"
 
 #include <inttypes.h>

@@ -1,6 +1,5 @@
 /* A slot of the history has its start time, so one from an earlier lap of its ring is recognised. A
- * new mark replaces the oldest. A changed record is written over its old bytes without a sync, and
- * one whose CRC is wrong is dropped at the next start. */
+ * changed record is written over its old bytes. */
 #include "webd/past.h"
 
 #include <errno.h>

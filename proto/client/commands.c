@@ -1,5 +1,4 @@
-/* Sends a command and reads its reply, logs in with HELLO, acknowledges a subscription's events,
- * and looks for an error code or a map's field in a reply. */
+/* Sends commands to a node over a blocking connection, and looks into their replies. */
 #include "proto/client/commands.h"
 
 #include <inttypes.h>

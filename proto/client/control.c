@@ -1,7 +1,5 @@
-/* A blocking client of a running node's control socket, which the supervisor serves. It sends one
- * request at a time, and waits for the reply up to a timeout. A reply's tag is its request's plus
- * one, and anything else counts as a refusal. The reply is a view that lasts until the next
- * request. */
+/* A client of the supervisor's control socket. A reply's tag is its request's plus one, and
+ * anything else counts as a refusal. */
 #include "proto/client/control.h"
 
 #include <errno.h>
@@ -158,8 +156,7 @@ static bool wait_for(const struct control_client *client, short event, uint64_t 
     return now < until_ms && poll(&poll_fd, 1, (int)(until_ms - now)) > 0;
 }
 
-/* Waits until the node has ended. That takes a closed connection and a failed dial, because a node
- * that serves many operators also closes connections. */
+/* A closed connection isn't enough: a node that serves many operators closes some too. */
 bool control_client_wait_end(struct control_client *client, uint64_t timeout_ms,
                              struct buf *warning)
 {

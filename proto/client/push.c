@@ -1,6 +1,6 @@
 /* Parses what a subscription pushes to a client. An event is [message, subscription, cursor,
  * event], and a report of progress is [position, subscription, source, next]. Anything else is
- * PUSH_OTHER. The results are views into the reply. */
+ * PUSH_OTHER. */
 #include "proto/client/push.h"
 
 struct push push_read(struct span reply)

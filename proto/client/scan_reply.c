@@ -1,6 +1,5 @@
-/* Parses a RESP3 reply of ESCAN or EPSCAN for a client: first the map's `has_more` and `next`, and
- * then its `events` one by one, each as the values that FIELDS has asked for. An error reply
- * becomes ERR_DENIED for NOPERM and otherwise ERR_INVALID, and any other shape ERR_PROTOCOL. */
+/* Parses a reply of ESCAN or EPSCAN: first the map's `has_more` and `next`, and then its `events`
+ * one by one. */
 #include "proto/client/scan_reply.h"
 
 #include "common/utf8.h"
