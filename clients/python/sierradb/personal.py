@@ -27,7 +27,8 @@ T_co = TypeVar("T_co", covariant=True)
 SUBJECT = re.compile(r"[A-Za-z0-9_.{}-]{1,128}")
 OPEN, VALUE, SEALED = "$personal", "value", "$sealed"
 HASH_TAG = re.compile(r"\{[^}]+\}")
-MISSING_ID = re.compile(r"(?:^|[-_.])(undefined|null|None)$")
+# A missing id follows at most a short word, so that no random id is refused by chance.
+MISSING_ID = re.compile(r"(?:^|[-_.])[A-Z]?[a-z]{0,12}(undefined|null|None)$")
 COMPARED = "a Personal is compared with a plain string or number, which it never equals"
 TESTED = "a Personal is always true, even if its value is false, zero or empty"
 logger = logging.getLogger("sierradb")

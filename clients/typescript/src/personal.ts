@@ -12,7 +12,8 @@ import { inspect } from "node:util";
 import { refusal } from "./redacting.js";
 
 const SUBJECT = /^[\w.{}-]{1,128}$/;
-const MISSING_ID = /(?:^|[-_.])(undefined|null|None)$/;
+// A missing id follows at most a short word, so that no random id is refused by chance.
+const MISSING_ID = /(?:^|[-_.])[A-Z]?[a-z]{0,12}(undefined|null|None)$/;
 const BRAND = Symbol.for("sierradb.Personal");
 const FINGERPRINT = Symbol.for("sierradb.fingerprint");
 const SHARED = Symbol.for("sierradb.readings");

@@ -509,7 +509,7 @@ describe("personal fields", () => {
   it("are refused if the subject comes from a missing id", async () => {
     const db = connect();
     const plain = connect({ codec: downcasting((to) => to.value, true), checks: false });
-    for (const subject of ["undefined", "user-null", "user_None", "a.undefined{acme}", "{acme}null"]) {
+    for (const subject of ["undefined", "user-null", "user_None", "a.undefined{acme}", "{acme}null", "cundefined"]) {
       for (const client of [db, plain]) {
         await rejects(client.append(placed(new Personal(subject, VALUE))), /TypeError.*id is missing/);
       }
@@ -517,7 +517,7 @@ describe("personal fields", () => {
       await db.forget(subject);
     }
     deepEqual((await first(db, "missing-id")).data, new Personal("undefined", null));
-    for (const subject of ["annull", "null-7", "c7{null}"]) await db.append(placed(new Personal(subject, 1), "ids"));
+    for (const subject of ["x7null", "null-7", "c7{null}"]) await db.append(placed(new Personal(subject, 1), "ids"));
   });
 
   it("get a warning for a copy in another event of the commit", async () => {

@@ -158,7 +158,8 @@ def test_an_upcaster_can_t_fake_forget_or_replace_a_subject() -> None:
     assert upcast(NAME, lambda _: "dropped") == "dropped"
 
 
-@pytest.mark.parametrize("subject", ["None", "c-null", "c_undefined", "c.None{acme}", "{acme}None"])
+@pytest.mark.parametrize("subject", ["None", "c-null", "c_undefined", "c.None{acme}", "{acme}None", "cNone{acme}",
+                                     "Customernull"])
 def test_a_value_for_a_missing_id_is_refused(subject: str) -> None:
     value, codec = Held(Personal(subject, VALUE)), Codec(Held)
     assert "seems to be missing" in refusal_of(lambda: Event.of(codec.encode("s", value)))
@@ -169,7 +170,7 @@ def test_a_value_for_a_missing_id_is_refused(subject: str) -> None:
     assert "seems to be missing" in refusal_of(lambda: codec.encode("s", value))
 
 
-@pytest.mark.parametrize("subject", ["annull", "None-1", "c-none", "c1{None}"])
+@pytest.mark.parametrize("subject", ["x7Kq2null", "None-1", "c-none", "c1{None}"])
 def test_a_subject_may_resemble_a_missing_id(subject: str) -> None:
     assert Event.of(NewEvent("s", "Held", [Personal(subject, VALUE)])).data[0].value == VALUE
 

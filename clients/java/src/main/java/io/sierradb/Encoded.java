@@ -15,7 +15,9 @@ import java.util.regex.Pattern;
  */
 record Encoded(Payload payload, List<Form> forms, List<String> unwrapped) {
   private static final Pattern HASH_TAG = Pattern.compile("\\{[^}]*}");
-  private static final Pattern MISSING_ID = Pattern.compile("(.*[-_.])?(undefined|null|None)");
+  // A missing id follows at most a short word, so that no random id is refused by chance.
+  private static final Pattern MISSING_ID =
+      Pattern.compile("(.*[-_.])?[A-Z]?[a-z]{0,12}(undefined|null|None)");
 
   static <E> Encoded of(Codec<E> codec, E data) {
     var readings = new Readings();

@@ -589,7 +589,8 @@ final class PersonalTest {
             .withUpcaster(Placed.class, 1, old -> old)
             .writingPlain(Placed.class, 1, fields -> with(fields, "to", valueIn(fields)))
             .unchecked();
-    for (String missing : List.of("null", "c-undefined", "c_None", "c.null{acme}", "{acme}null")) {
+    for (String missing :
+        List.of("null", "c-undefined", "c_None", "c.null{acme}", "{acme}null", "cnull")) {
       var event = NewEvent.of(stream, new Placed(1, Personal.of(missing, ADDRESS)));
       for (var client : List.of(db, db.withCodec(plain))) {
         String text = assertQuiet(IllegalArgumentException.class, () -> client.append(event));
@@ -600,7 +601,7 @@ final class PersonalTest {
     for (Personal<Address> field :
         List.of(
             Personal.<Address>of("null", null),
-            Personal.of("annull", ADDRESS),
+            Personal.of("x7Kq2null", ADDRESS),
             Personal.of("null-1", ADDRESS))) {
       db.append(NewEvent.of(stream, new Placed(1, field)));
       assertEquals(field, last(JsonCodec.of(Placed.class)).to);
