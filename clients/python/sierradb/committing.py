@@ -77,12 +77,12 @@ class Commit:
                 yield from sealer.fetch_keys(session, deadline)
                 self._sealer = sealer
 
-    def add_marker(self, marker: str) -> None:
+    def add_marker(self, session: Session, marker: str) -> None:
         """Adds the event that records a command's id in a stream of its own, which must be empty."""
         event = NewEvent(marker, "CommandHandled")
         self.events, self.expected = [*self.events, event], {**self.expected, marker: None}
         if self._sealer:
-            self._sealer.add(event)
+            self._sealer.add_marker(session, event)
         elif self._options:
             self._options.append(event.options())
 

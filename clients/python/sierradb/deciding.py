@@ -174,7 +174,7 @@ class Submission:
         Without an id, the tries after a lost reply keep the lost commit's request key, which stops a delayed copy."""
         count, doubtful_key = len(commit.events), self._doubtful.key if self._doubtful else None
         if marker:
-            commit.add_marker(marker)
+            commit.add_marker(self._session, marker)
         commit.key = doubtful_key or commit.key
         try:
             versions = yield from commit.send_by_any_path(
