@@ -1,14 +1,15 @@
 // Checks the paths at which a schema declares personal fields, since the type Personal<T> doesn't exist at run time.
 //
 // A path is names joined by dots, in which `*` stands for any element or member. It must lead to a Personal, or to an
-// absent or null field. Anything else on its way that has no such parts, like a string, could hide a plain value.
+// absent or null field. Anything else on its way that has no such parts, like a string, could hide a plain value. The
+// same holds for what a toJSON on its way returns.
 //
 // A mistyped path would protect nothing. So a new event may have a Personal only where a path ends, and the client
 // warns of a path that has never led to a field.
 
 import { isRecord } from "./checks.js";
 import { personalsIn } from "./forms.js";
-import { Personal } from "./personal.js";
+import { counting, Personal } from "./personal.js";
 
 export function isPath(path: unknown): boolean {
   return typeof path === "string" && path.split(".").every((name) => name === "*" || /^[^*[\]]+$/.test(name));
@@ -51,5 +52,7 @@ function partsOf(value: unknown, name: string): unknown[] {
 function hasPlain(value: unknown, [name, ...rest]: string[]): boolean {
   if (value === undefined || value === null || value instanceof Personal) return false;
   if (name === undefined || !(isRecord(value) || (Array.isArray(value) && /^(\*|\d+)$/.test(name)))) return true;
-  return partsOf(value, name).some((part) => hasPlain(part, rest));
+  const { toJSON } = value as { toJSON?: unknown };
+  const written = typeof toJSON === "function" ? counting(undefined, () => toJSON.call(value)) : undefined;
+  return [value, written].some((form) => partsOf(form, name).some((part) => hasPlain(part, rest)));
 }
