@@ -2,9 +2,10 @@
 
 personal.py defines the forms. An Opener knows the keys. The errors say what is wrong, but never quote a payload."""
 
+import contextlib
 import json
 import re
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Iterator
 from typing import Any, NoReturn, TypeAlias
 
 from .errors import MisuseError
@@ -12,6 +13,7 @@ from .marks import parts_in
 from .personal import OPEN, SEALED, SUBJECT, VALUE, OpenForm, Personal, converted, is_open_form, is_subject, peek
 
 BOXED = re.compile(f"({SUBJECT.pattern}):")
+MOVED_LENGTH_MIN = 10
 # An opener gets a subject and a box, and returns the field, or raises UnreadableError.
 Opener: TypeAlias = Callable[[str, str], Personal[Any]]
 
@@ -92,7 +94,7 @@ def reconciled(upcast: Any, stored: Any) -> Any:
     forgotten = {subject for subject, states in before.items() if states == {"null"}}
     upcast = without_values(upcast, forgotten) if forgotten else upcast
     after = states_in(upcast)
-    if before.keys() - after.keys() and after.keys() - before.keys():
+    if (before.keys() - after.keys() and after.keys() - before.keys()) or (len(before) > 1 and moves(stored, upcast)):
         raise MisuseError("an upcaster has replaced a subject, so `forget` would miss its value: keep the stored one")
     if any("value" in after.get(subject, ()) for subject in forgotten):
         raise MisuseError("an upcaster has given a forgotten subject a value: return only dictionaries and lists")
@@ -104,15 +106,37 @@ def reconciled(upcast: Any, stored: Any) -> Any:
     return upcast
 
 
+def moves(stored: Any, upcast: Any) -> bool:
+    """Tells whether one subject has lost a value that another has gained."""
+    before, after = long_values_in(stored), long_values_in(upcast)
+    return not {text for _, text in before - after}.isdisjoint(text for _, text in after - before)
+
+
+def long_values_in(data: Any) -> set[tuple[str, str]]:
+    """Returns the subject and the JSON of each value that is too long to equal another by chance."""
+    found: set[tuple[str, str]] = set()
+    for field in fields_in(data):
+        with contextlib.suppress(TypeError, ValueError):  # A value that isn't JSON equals no stored one.
+            if not field.is_sealed and len(text := json.dumps(peek(field), sort_keys=True)) >= MOVED_LENGTH_MIN:
+                found.add((field.subject, text))
+    return found
+
+
 def states_in(data: Any) -> dict[str, set[str]]:
     """Returns, for each subject, which of `sealed`, `null` and `value` its fields are."""
     states: dict[str, set[str]] = {}
+    for field in fields_in(data):
+        state = "sealed" if field.is_sealed else "null" if field.is_forgotten else "value"
+        states.setdefault(field.subject, set()).add(state)
+    return states
+
+
+def fields_in(data: Any) -> Iterator[Personal[Any]]:
+    """Yields each personal field, whether it is a Personal or an open form."""
     for part in parts_in(data):
         field = Personal(part[OPEN], part[VALUE]) if isinstance(part, dict) and is_open_form(part) else part
         if isinstance(field, Personal):
-            state = "sealed" if field.is_sealed else "null" if field.is_forgotten else "value"
-            states.setdefault(field.subject, set()).add(state)
-    return states
+            yield field
 
 
 def without_values(data: Any, subjects: Container[str]) -> Any:

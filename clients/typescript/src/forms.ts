@@ -9,6 +9,7 @@ import { type Scan, scan, strayName } from "./scanning.js";
 
 // The mark is the same for all copies of this package, since a codec may be of another one than its client.
 const MARK = Symbol.for("sierradb.forms");
+const MOVED_LENGTH_MIN = 10;
 const HIDDEN = () => "<bytes with personal fields>";
 
 /** Says that bytes have personal fields. If some are still sealed, `errorOf` makes the error for using them. */
@@ -111,7 +112,9 @@ export function keepSubjects(stored: readonly Personal[], data: unknown): unknow
   const subjectsOf = (some: readonly Personal[]) => new Set(some.map(({ subject }) => subject));
   const made = personalsIn(data);
   const [before, after] = [subjectsOf(stored), subjectsOf(made)];
-  if (stored.some(({ subject }) => !after.has(subject)) && made.some(({ subject }) => !before.has(subject))) {
+  const isReplaced =
+    stored.some(({ subject }) => !after.has(subject)) && made.some(({ subject }) => !before.has(subject));
+  if (isReplaced || (before.size > 1 && moves(stored, made))) {
     throw refusal(
       "an upcaster has replaced a stored subject by another subject, whose forget wouldn't erase the value: keep " +
         "the subject of the stored field",
@@ -131,6 +134,27 @@ export function keepSubjects(stored: readonly Personal[], data: unknown): unknow
   );
   if (!personalsIn(cleared).some(isRevived)) return cleared;
   throw refusal("an upcaster has put a value into a Map or Set for a subject that is forgotten: keep its value null");
+}
+
+/** Tells whether one subject has lost a value that another has gained. */
+function moves(stored: readonly Personal[], made: readonly Personal[]): boolean {
+  const [before, after] = [longValuesOf(stored), longValuesOf(made)];
+  const lost = new Set([...before].flatMap(([field, text]) => (after.has(field) ? [] : [text])));
+  return [...after].some(([field, text]) => !before.has(field) && lost.has(text));
+}
+
+/** Returns the JSON of each value that is too long to equal another by chance, by its subject and that JSON. */
+function longValuesOf(fields: readonly Personal[]): Map<string, string> {
+  const found = new Map<string, string>();
+  for (const field of fields) {
+    try {
+      const text = field.isSealed ? "" : JSON.stringify(peek(field));
+      if (text.length >= MOVED_LENGTH_MIN) found.set(`${field.subject} ${text}`, text);
+    } catch {
+      // A value that isn't JSON equals no stored one.
+    }
+  }
+  return found;
 }
 
 /** Returns the Personal objects in the data, each once for every member or element that it is. */

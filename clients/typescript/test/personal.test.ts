@@ -422,6 +422,16 @@ describe("personal fields", () => {
     }
   });
 
+  it("are refused if a toJSON returns a plain value at a declared path, also without checks", async () => {
+    const db = connect({ codec: codecOf({ personal: ["order.to"] }), checks: false });
+    for (const data of [{ toJSON: () => ({ order: { to: VALUE } }) }, { order: { toJSON: () => ({ to: VALUE }) } }]) {
+      await rejects(db.append(placed(data)), /TypeError.*declared personal/);
+    }
+    const order = { to: ann(), toJSON: () => ({ to: order.to }) } as { to: Personal };
+    await db.append(placed({ order }, "own-json"));
+    deepEqual((await first(db, "own-json")).data, { order: { to: ann() } });
+  });
+
   it("get one warning for each path that has never led to a field", async () => {
     const { db, warnings } = listening({ codec: codecOf({ personal: ["adress", "note", "lines.*.to", "read"] }) });
     await connect().append(placed({ read: ann() }, "unmatched"));
@@ -504,6 +514,24 @@ describe("personal fields", () => {
         else deepEqual(event.data, wanted);
       }
     }
+  });
+
+  it("can't be moved to another stored subject by an upcaster", async () => {
+    const pairOf = (a: unknown, b: unknown) => [new Personal("ann", a), new Personal("bob", b)];
+    async function upcast(stream: string, stored: unknown, upcaster: (json: Json) => unknown) {
+      await connect().append(placed(stored, stream));
+      return (await first(connect({ upcasters: { Placed: [upcaster] } }), stream)).data;
+    }
+    const [pair, twins] = [pairOf(VALUE, { street: VALUE }), pairOf(VALUE, VALUE)];
+    const move = ([, b]: Json) => new Personal("ann", b.value);
+    await rejects(upcast("moved", pair, move), /DecodingError.*another subject/);
+    const swap = ([a, b]: Json) => pairOf(b.value, a.value);
+    await rejects(upcast("swapped", pair, swap), /DecodingError.*another subject/);
+    deepEqual(await upcast("twins", twins, move), twins[0]);
+    const grow = ([a, b]: Json) => pairOf(a.value + 1, b.value + 1);
+    deepEqual(await upcast("ages", pairOf(30, 31), grow), pairOf(31, 32));
+    const enlarge = ([a, b]: Json) => pairOf(BigInt(a.value), b.value);
+    deepEqual(await upcast("bigint", pairOf(30, 31), enlarge), pairOf(30n, 31));
   });
 
   it("are refused if the subject comes from a missing id", async () => {

@@ -124,10 +124,12 @@ MISTAKES = {
     "P22 a printed field within a value is missed": (
         "screening", "SERIALISED.search(value.lower())", "False", "printed_within_a_value"),
     "P22 a copy within another event is missed": ("screening", " + of_commit[:STRINGS_MAX]", "", "another_event"),
+    "P22 a copy in a command's id is missed": ("screening", "unquote_to_bytes(marker)", "marker.encode()", "command_id"),
     "P22 a late copy is missed": (
         "screening", "not whole.isdisjoint(DELIMITER.split(outside))", "False", "another_event"),
     "P23 an upcaster replaces a subject": (
-        "unsealing", "if before.keys() - after.keys() and", "if False and", "fake_forget"),
+        "unsealing", "if (before.keys() - after.keys() and", "if (False and", "fake_forget"),
+    "P23 an upcaster moves a value": ("unsealing", "len(before) > 1 and", "False and", "move_a_value"),
     "P23 an upcaster undoes forget": ("unsealing", 'if states == {"null"}}', "if False}", "undo_forget"),
     "P23 an upcaster fakes forget": ("unsealing", 'before.get(subject) == {"value"}', "False", "fake_forget"),
     "P24 a missing id is a subject": ("personal", "in subjects:", "in ():", "missing_id"),

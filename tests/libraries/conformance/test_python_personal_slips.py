@@ -5,6 +5,7 @@ import dataclasses
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import pydantic
@@ -13,6 +14,9 @@ from personal import SECRET, VALUE, PersonalStore, Place
 from sierradb import Client, Codec, DecodingError, Event, NewEvent, Personal, Snapshots
 from sierradb.personal import given_warnings
 from sierradb.screening import STRINGS_MAX
+from sierradb.testing import temporary_node
+from support.node import build_dir
+from support.timing import DEADLINE_S
 
 NAME, GONE = Personal("c1", VALUE), Personal[str]("c1", None)
 
@@ -158,6 +162,19 @@ def test_an_upcaster_can_t_fake_forget_or_replace_a_subject() -> None:
     assert upcast(NAME, lambda _: "dropped") == "dropped"
 
 
+def test_an_upcaster_can_t_move_a_value_to_another_stored_subject() -> None:
+    def giving(*order: int) -> Callable[[Any], Any]:
+        return lambda old: [old[subject] | {"value": old[value]["value"]} for subject, value in enumerate(order)]
+
+    other, twin = Personal("c2", {"street": VALUE}), Personal("c2", VALUE)
+    for order in (1,), (1, 0):
+        assert "replaced a subject" in refusal_of(partial(upcast, [NAME, other], giving(*order)), DecodingError)
+    assert upcast([NAME, other], lambda old: old[::-1]) == [other, NAME]
+    assert upcast([NAME, twin], giving(1)) == [NAME]
+    ages = upcast([Personal("c1", 30), Personal("c2", 31)], lambda old: [a | {"value": a["value"] + 1} for a in old])
+    assert ages == [Personal("c1", 31), Personal("c2", 32)]
+
+
 @pytest.mark.parametrize("subject", ["None", "c-null", "c_undefined", "c.None{acme}", "{acme}None", "cNone{acme}",
                                      "Customernull"])
 def test_a_value_for_a_missing_id_is_refused(subject: str) -> None:
@@ -173,6 +190,16 @@ def test_a_value_for_a_missing_id_is_refused(subject: str) -> None:
 @pytest.mark.parametrize("subject", ["x7Kq2null", "None-1", "c-none", "c1{None}"])
 def test_a_subject_may_resemble_a_missing_id(subject: str) -> None:
     assert Event.of(NewEvent("s", "Held", [Personal(subject, VALUE)])).data[0].value == VALUE
+
+
+def test_a_copy_in_a_command_id_gets_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+    event = NewEvent("user-1", "Registered", [Personal("c1", "Ann+news@example.org")])
+    program = f"{build_dir()}/supervisor/sierradb"
+    with temporary_node(program) as url, Client(url, secrets=[SECRET], timeout=DEADLINE_S) as client:
+        client.decide(lambda _: event, command_id="register c1")
+        assert not caplog.messages
+        client.decide(lambda _: event, command_id="register ann+news@example.org")
+    assert ["a command's id has a copy" in text and "example" not in text for text in caplog.messages] == [True]
 
 
 def test_a_copy_in_another_event_gets_a_warning(client: Client, place: Place, caplog: pytest.LogCaptureFixture) -> None:

@@ -51,7 +51,7 @@ record AfterForget(Json json, Schema<?> schema, int version) {
     try {
       byte[] newest = schema.upcast(bytes, version);
       if (version < schema.newest()) {
-        newest = new StoredFields(bytes).enforceOn(newest);
+        newest = new StoredFields(json, bytes).enforceOn(newest);
       }
       Object event = json.read(newest, schema.kind());
       readings.during(() -> json.write(event));

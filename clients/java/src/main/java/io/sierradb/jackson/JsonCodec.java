@@ -202,7 +202,7 @@ public final class JsonCodec<E> implements Codec<E> {
               + " has a personal field within another: an upcaster must wrap only plain values");
     }
     if (payload.schemaVersion() < schema.newest() && Forms.OF_SEALED_EVENT.get() != null) {
-      bytes = new StoredFields(stored).enforceOn(bytes);
+      bytes = new StoredFields(json, stored).enforceOn(bytes);
     }
     try {
       return Optional.of(read(payload.type(), schema.kind(), bytes, forms));

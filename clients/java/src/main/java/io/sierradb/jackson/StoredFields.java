@@ -1,10 +1,12 @@
 package io.sierradb.jackson;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.stream.Collectors.toSet;
 
 import io.sierradb.internal.Forms;
 import io.sierradb.internal.Forms.Form;
 import io.sierradb.internal.Refusal;
+import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
@@ -14,15 +16,23 @@ import java.util.Set;
  * field in a stored event, and which have a field that has a value or is sealed.
  */
 final class StoredFields {
-  private static final byte[] NULL = "null".getBytes(UTF_8);
+  private record Value(String subject, Object plain) {}
 
+  private static final byte[] NULL = "null".getBytes(UTF_8);
+  private static final int MOVED_BYTES_MIN = 10;
+
+  private final Json json;
   private final Set<String> withNull = new HashSet<>();
   private final Set<String> withValue = new HashSet<>();
+  private final Set<Value> storedValues;
 
-  StoredFields(byte[] stored) {
-    for (Form form : Forms.in(stored).all()) {
+  StoredFields(Json json, byte[] stored) {
+    this.json = json;
+    List<Form> forms = Forms.in(stored).all();
+    for (Form form : forms) {
       (isNull(form) ? withNull : withValue).add(form.subject());
     }
+    storedValues = withNull.size() + withValue.size() > 1 ? longValuesIn(forms, stored) : Set.of();
   }
 
   /** Returns the upcasters' result with null for each value of a forgotten subject, or throws. */
@@ -42,13 +52,34 @@ final class StoredFields {
       }
     }
     boolean hasLost = !subjects.containsAll(withNull) || !subjects.containsAll(withValue);
-    if (hasLost && !subjects.stream().allMatch(this::isStored)) {
+    if ((hasLost && !subjects.stream().allMatch(this::isStored)) || moves(found.all(), upcast)) {
       throw new Refusal(
           "an upcaster replaces the subject of a personal field, so forget would miss its value:"
               + " keep the stored subject");
     }
     List<Form> revived = found.all().stream().filter(form -> isForgotten(form.subject())).toList();
     return Forms.replace(upcast, revived, form -> Forms.open(form.subject(), NULL));
+  }
+
+  /** Tells whether one subject has lost a value that another has gained. */
+  private boolean moves(List<Form> forms, byte[] upcast) {
+    if (storedValues.isEmpty()) {
+      return false;
+    }
+    Set<Value> made = longValuesIn(forms, upcast);
+    return !Collections.disjoint(onlyIn(storedValues, made), onlyIn(made, storedValues));
+  }
+
+  /** Returns the values that are too long to equal another by chance. */
+  private Set<Value> longValuesIn(List<Form> forms, byte[] bytes) {
+    return forms.stream()
+        .filter(form -> form.hasValue() && form.valueIn(bytes).length >= MOVED_BYTES_MIN)
+        .map(form -> new Value(form.subject(), json.readPlain(form.valueIn(bytes))))
+        .collect(toSet());
+  }
+
+  private static Set<Object> onlyIn(Set<Value> some, Set<Value> others) {
+    return some.stream().filter(one -> !others.contains(one)).map(Value::plain).collect(toSet());
   }
 
   private boolean isStored(String subject) {

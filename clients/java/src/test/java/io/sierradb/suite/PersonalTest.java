@@ -550,6 +550,25 @@ final class PersonalTest {
   }
 
   @Test
+  void anUpcasterMayNotMoveAValueToAnotherStoredSubject() {
+    var elsewhere = new Address("Another Street 2");
+    var pair = new Pair(1, placed.to, Personal.of(subject + "b", elsewhere));
+    var twins = new Pair(1, placed.to, Personal.of(subject + "b", ADDRESS));
+    for (Object mapper : MAPPERS) {
+      var codec = JsonCodec.of(Pair.class, mapper);
+      db.withCodec(codec).append(NewEvent.of(stream, pair));
+      var moved = Personal.of(subject, elsewhere);
+      var moving = codec.withUpcaster(Pair.class, 1, old -> with(old, "from", moved));
+      String text = assertQuiet(DecodingException.class, () -> last(moving));
+      assertTrue(text.contains("keep the stored subject"), text);
+      assertEquals(pair, last(codec.withUpcaster(Pair.class, 1, old -> old)));
+      db.withCodec(codec).append(NewEvent.of(stream, twins));
+      var copying = codec.withUpcaster(Pair.class, 1, old -> with(old, "from", placed.to));
+      assertEquals(new Pair(1, placed.to, placed.to), last(copying));
+    }
+  }
+
+  @Test
   void anUpcasterNeitherFakesNorUndoesForget() {
     db.append(NewEvent.of(stream, placed));
     Personal<Address> forgotten = Personal.of(subject, null);
