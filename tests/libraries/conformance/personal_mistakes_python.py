@@ -124,7 +124,8 @@ MISTAKES = {
     "P22 a printed field within a value is missed": (
         "screening", "SERIALISED.search(value.lower())", "False", "printed_within_a_value"),
     "P22 a copy within another event is missed": ("screening", " + of_commit[:STRINGS_MAX]", "", "another_event"),
-    "P22 a copy in a command's id is missed": ("screening", "unquote_to_bytes(marker)", "marker.encode()", "command_id"),
+    "P22 a copy in a command's id is missed": (
+        "screening", "unquote_to_bytes(marker)", "marker.encode()", "command_id"),
     "P22 a late copy is missed": (
         "screening", "not whole.isdisjoint(DELIMITER.split(outside))", "False", "another_event"),
     "P23 an upcaster replaces a subject": (
