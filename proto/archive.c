@@ -1,6 +1,8 @@
 /* Draws conclusions about the archive and about erasures from the nodes' reports. */
 #include "proto/archive.h"
 
+#include "proto/node_version.h"
+
 const char *archive_wait_text(uint64_t waits)
 {
     switch (waits) {
@@ -138,6 +140,13 @@ bool archive_find_peer(const struct msg_cluster_reply *cluster, struct rec_repor
     return nearest != 0;
 }
 
+/* A netd that has just started has no note yet, so nobody knows whether its node has an archive.
+ * Versions before 0.6 send none if they have no archive. */
+static bool is_note_pending(const struct rec_report_node *node)
+{
+    return node->alive && node->note.len == 0 && !node_is_older(node, "0.6");
+}
+
 /* A replica's report from before it became unreachable is ignored, because it may come back with
  * older files. */
 uint64_t erased_idx_on(const struct msg_cluster_reply *cluster, const struct rec_report_node *node,
@@ -146,7 +155,7 @@ uint64_t erased_idx_on(const struct msg_cluster_reply *cluster, const struct rec
     /* The operator has given this node up, even if no other node can take its replicas yet. */
     if (node->removed != 0 && !node->alive)
         return UINT64_MAX;
-    if (node->holds_unknown != 0)
+    if (node->holds_unknown != 0 || is_note_pending(node))
         return 0;
     struct rec_report_replica replica;
     for (struct span list = cluster->replicas;

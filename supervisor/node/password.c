@@ -9,7 +9,7 @@
 
 #include "common/assert.h"
 #include "common/lines.h"
-#include "proto/messages.h"
+#include "proto/node_version.h"
 #include "supervisor/node/datadir.h"
 
 /* Twice as many hexadecimal digits. */
@@ -87,10 +87,7 @@ static bool may_have_older_node(struct span nodes)
 {
     struct rec_report_node node;
     while (rec_next_report_node(&nodes, &node) == ERR_OK) {
-        char version[32];
-        (void)snprintf(version, sizeof version, "%.*s", (int)node.version.len,
-                       node.version.len > 0 ? (const char *)node.version.ptr : "");
-        if (node.removed == 0 && strverscmp(version, "0.7") < 0)
+        if (node.removed == 0 && node_is_older(&node, "0.7"))
             return true;
     }
     return false;

@@ -5,6 +5,7 @@
  * deletion, and deletes no more. A *receipt* is the number by which an erasure is compared with
  * that progress. */
 #include "proto/deletion.h"
+#include "proto/gossip_note.h"
 #include "proto/receipts.h"
 #include "supervisor/client/deletion_row.h"
 #include "supervisor/operator/repeat.h"
@@ -59,6 +60,46 @@ START_TEST(every_copy_counts)
     buf_release(&nodes);
     buf_release(&replicas);
     buf_release(&text);
+}
+END_TEST
+
+/* Node 1 has carried out the erasure, or has no replica. Only its note tells whether it has an
+ * archive, and a netd that has just started has none. */
+static const struct {
+    const char *version;
+    bool is_alive, has_note, has_replica;
+    const char *state;
+} notes[] = {
+    {"0.7.0", true, true, true, "gone"},    {"0.7.0", true, false, true, "waits"},
+    {"0.7.0", true, false, false, "waits"}, {"0.6.0", true, false, true, "waits"},
+    {"0.10.0", true, false, true, "waits"}, {"0.5.0", true, false, true, "gone"},
+    {"0.7.0", false, false, false, "gone"},
+};
+
+START_TEST(a_missing_note_is_no_proof_that_there_is_no_archive)
+{
+    struct buf note = {0};
+    struct buf nodes = {0};
+    struct buf replicas = {0};
+    json_t *row = json_pack("{s:i, s:i, s:i}", "partition", 0, "entry", 812, "erased_below", 1);
+    if (notes[_i].has_note)
+        rec_pack_gossip_note(&note, &(struct rec_gossip_note){0});
+    rec_pack_report_node(&nodes, &(struct rec_report_node){.alive = true});
+    rec_pack_report_node(&nodes, &(struct rec_report_node){.node = 1,
+                                                           .alive = notes[_i].is_alive,
+                                                           .version = span_str(notes[_i].version),
+                                                           .note = buf_span(&note)});
+    for (uint64_t node = 0; node <= notes[_i].has_replica; node++)
+        rec_pack_report_replica(&replicas, &(struct rec_report_replica){
+                                               .node = node, .alive = true, .erased_idx = 900});
+    deletion_row_judge(
+        row,
+        &(struct msg_cluster_reply){.nodes = buf_span(&nodes), .replicas = buf_span(&replicas)}, 1);
+    ck_assert_str_eq(json_string_value(json_object_get(row, "on_disk")), notes[_i].state);
+    json_decref(row);
+    buf_release(&note);
+    buf_release(&nodes);
+    buf_release(&replicas);
 }
 END_TEST
 
@@ -199,6 +240,8 @@ int main(void)
 {
     TCase *tcase = tcase_create("deletion_row");
     tcase_add_loop_test(tcase, every_copy_counts, 0, sizeof cases / sizeof *cases);
+    tcase_add_loop_test(tcase, a_missing_note_is_no_proof_that_there_is_no_archive, 0,
+                        sizeof notes / sizeof *notes);
     tcase_add_loop_test(tcase, an_inherited_erasure_waits_for_the_other_buckets, 0,
                         sizeof siblings / sizeof *siblings);
     tcase_add_loop_test(tcase, the_command_deletes_no_more_than_the_record, 0,

@@ -70,6 +70,21 @@ def test_erased_payloads_tags_and_prepares_leave_the_archive(start: Start, tmp_p
         assert marks.shown(client) == marks.kept() and read_all(client) == stored
 
 
+def test_a_new_netd_confirms_nothing_that_the_archive_has(start: Start, tmp_path: Path) -> None:
+    """A new netd hears of the disks from the buckets, and only later of the archive from the supervisor."""
+    node, marks = marked(start, tmp_path, undo_ms=HOUR_MS)
+    with node.client() as client:
+        marks.erase(client, [0])
+    wait_erasure_blocked(node, "archive.undo_ms")
+    with node.client() as client:
+        confirmed = client.ok("EERASED", PEOPLE[0])["entry"]
+    for _ in range(5):
+        node.wait_child_replaced("netd", node.kill_child("netd"))
+        with node.client() as client:
+            assert max(client.ok("EERASED", PEOPLE[0])["entry"] for _ in range(500)) <= confirmed
+    assert 0 in marks_in(tmp_path)
+
+
 def test_until_undoes_a_mistaken_deletion(start: Start, tmp_path: Path) -> None:
     node, marks = marked(start, tmp_path, undo_ms=HOUR_MS)
     before = wait_archived(node)
