@@ -75,20 +75,25 @@ static int serve_task(struct program *program, const struct msg_archive_task *ta
     return status;
 }
 
-/* Only the last part of a directory is made: a missing parent may be a disk that isn't mounted. */
+/* A missing directory may be on a disk that isn't mounted, and a new one in its place would confirm
+ * uploads and erasures that the true archive lacks. So only the path's last part is made, and only
+ * until this node has seen it. */
 static int serve_node(struct program *program, const struct msg_split_plan *plan)
 {
     const struct config *config = &program->config;
     const struct layout_path buckets = layout_path(config->dir, "buckets");
     const struct layout_path cache = layout_path(config->dir, CACHE_DIR);
     priority_low_thread(); /* and all that it starts */
-    if (!archive_url_is_s3(config->archive.url))
+    const bool is_new = plan == NULL && !cache_has_url(config);
+    if (is_new && !archive_url_is_s3(config->archive.url))
         (void)mkdir(config->archive.url, 0700);
     const uint64_t stamp = daemon_stamp(config);
     if (plan != NULL || access(layout_path(config->dir, "meta.json").text, F_OK) == 0) {
         (void)mkdir(buckets.text, 0700);
         (void)mkdir(cache.text, 0700);
     }
+    if (is_new && stamp != 0)
+        cache_write_url(config);
     sandbox_enter_archived(config, buckets.text, cache.text, &program->log);
     return daemon_run(&program->access, &program->args.cluster_id, stamp, plan, &program->log);
 }

@@ -12,6 +12,7 @@
 
 /* Raise this when a field of struct local_segment or struct listed changes its meaning. */
 #define CACHE_VERSION 1U
+#define URL_FILE      CACHE_DIR "/url"
 
 struct cache_head {
     uint64_t checksum;
@@ -74,5 +75,26 @@ void cache_write(const struct config *config, uint64_t generation, const struct 
     if (fd < 0)
         return;
     (void)!writev(fd, parts, sizeof parts / sizeof *parts); /* a reader notices the rest */
+    close(fd);
+}
+
+bool cache_has_url(const struct config *config)
+{
+    struct layout_path url;
+    const int fd = open(layout_path(config->dir, URL_FILE).text, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    const ssize_t len = read(fd, url.text, sizeof url.text);
+    close(fd);
+    return len > 0 && span_equal(span_of(url.text, (size_t)len), span_str(config->archive.url));
+}
+
+void cache_write_url(const struct config *config)
+{
+    const int fd = open(layout_path(config->dir, URL_FILE).text,
+                        O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return;
+    (void)!write(fd, config->archive.url, strlen(config->archive.url));
     close(fd);
 }

@@ -14,3 +14,7 @@ void cache_read(const struct config *config, uint64_t generation, struct local_l
                 struct listing *listing);
 void cache_write(const struct config *config, uint64_t generation, const struct local_log *log,
                  const struct listing *listing);
+
+/* The file DIR/archive/url has the archive.url that this node has last found to exist. */
+bool cache_has_url(const struct config *config);
+void cache_write_url(const struct config *config);

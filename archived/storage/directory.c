@@ -223,6 +223,10 @@ static enum err list(struct storage *storage, const char *folder, storage_each_f
     DIR *dir = opendir(path.text);
     if (dir == NULL && errno == ENOENT && access(root.text, F_OK) == 0)
         return ERR_OK;
+    if (dir == NULL && errno == ENOENT)
+        return storage_fail(storage, ERR_IO,
+                            "can't list %.250s: %s. Mount its disk, or create it for a new archive",
+                            root.text, strerror(ENOENT));
     if (dir == NULL)
         return storage_fail(storage, ERR_IO, "can't list %.250s: %s", path.text, strerror(errno));
     const struct dirent *entry;
