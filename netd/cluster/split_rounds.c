@@ -48,7 +48,7 @@ struct split_tally rounds_tally(const struct cluster *cluster)
     /* A node without children restarts at the switch, too. */
     for (uint32_t node = 0; cluster->peers != NULL && node < peers_count(cluster->peers); node++) {
         if (split->words[node].awaits_file.len > 0 && is_alive(cluster, node)) {
-            tally.stage = min_u64(tally.stage, STAGE_COPYING);
+            tally.stage = tally.stage < STAGE_COPYING ? tally.stage : STAGE_COPYING;
             tally.last_node = node;
         }
     }

@@ -171,7 +171,7 @@ void empty_node_pack_note(const struct node *node, struct buf *notes)
     const struct config *config = node->config;
     if (config->node.count == 1 && config->node.index == 0 && config->listed > 1 &&
         config->cluster.bootstrap && config->archive.url[0] == '\0')
-        rec_pack_report_problem(notes, &(struct rec_report_problem){span_str(text)});
+        rec_pack_report_problem(notes, &(struct rec_report_problem){.text = span_str(text)});
 }
 
 /* --- Following --- */

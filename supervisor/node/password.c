@@ -72,14 +72,14 @@ enum err password_prepare_secret(struct config *config, bool make, struct buf *e
 void password_pack_notes(const struct config *config, struct span nodes, struct buf *out)
 {
     for (struct span rest = buf_span(&config->secrets.notes); rest.len > 0;)
-        rec_pack_report_problem(out, &(struct rec_report_problem){lines_take(&rest)});
+        rec_pack_report_problem(out, &(struct rec_report_problem){.text = lines_take(&rest)});
     if (!config->secrets.was_comment_secret || !may_have_older_node(nodes))
         return;
     const char *text =
         "cluster.secret_file has a comment, which versions up to 0.6.0 accept as the secret from "
         "anybody: upgrade all nodes. If that comment is all that their files share, give it as "
         "cluster.old_secret until all have the same secret";
-    rec_pack_report_problem(out, &(struct rec_report_problem){span_str(text)});
+    rec_pack_report_problem(out, &(struct rec_report_problem){.text = span_str(text)});
 }
 
 /* A node that has never been heard has no version, and may be refused for its secret. */

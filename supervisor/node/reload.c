@@ -64,8 +64,8 @@ uint64_t reload_turn(struct node *node, uint64_t now_ms)
 void reload_pack_note(const struct node *node, struct buf *notes)
 {
     if (node->reload.refusal.len > 0)
-        rec_pack_report_problem(notes,
-                                &(struct rec_report_problem){buf_span(&node->reload.refusal)});
+        rec_pack_report_problem(
+            notes, &(struct rec_report_problem){.text = buf_span(&node->reload.refusal)});
 }
 
 static void begin_trial(struct node *node, uint64_t now_ms)

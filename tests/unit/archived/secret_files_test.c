@@ -245,7 +245,7 @@ START_TEST(further_lines_are_secrets_or_errors)
     ck_assert(archive_key_parse_file(span_str("# key\n" SECRET "\n" OTHER "\n"), &file));
     ck_assert(file.is_composite && file.bare.id == id_of(span_str(SECRET OTHER)));
     static const char *const doubtful[] = {SECRET " ; shop", SECRET " -- shop", SECRET "# shop",
-                                           "'" SECRET "'", "#Put the key here: " SECRET};
+                                           ("'" SECRET "'"), ("#Put the key here: " SECRET)};
     for (size_t i = 0; i < sizeof doubtful / sizeof *doubtful; i++)
         ck_assert(archive_key_parse_file(span_str(doubtful[i]), &file) && file.is_composite);
     ck_assert(archive_key_parse_file(span_str(SECRET "#;--"), &file) && !file.is_composite);

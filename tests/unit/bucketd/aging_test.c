@@ -22,6 +22,11 @@
 /* The two ways to set a maximum age. Loop tests choose one by their index. */
 enum way { BY_MAX_AGE, BY_RULE, WAYS };
 
+static enum way way_of(int index)
+{
+    return (enum way)(index % WAYS);
+}
+
 static uint64_t time_ms(const struct bucket_run *run)
 {
     return run->clock_ms + (run->now_ns / NS_PER_MS);
@@ -113,7 +118,7 @@ static uint64_t delay_s_of(const struct bucket_run *run)
 
 START_TEST(a_jump_of_the_wall_clock_neither_hastens_nor_delays_a_trim)
 {
-    struct bucket_run *run = open_retaining(_i % WAYS);
+    struct bucket_run *run = open_retaining(way_of(_i));
     let_pass(run, DAY_NS);
     run->clock_ms += _i < WAYS ? YEAR_MS : -YEAR_MS;
     check_goes_between(run, 3 * DAY_NS - MINUTE_NS, 3 * DAY_NS + HOUR_NS + MINUTE_NS);
@@ -126,7 +131,7 @@ START_TEST(an_event_of_a_clock_that_was_behind_lives_for_its_age)
     struct bucket_run *run = open_plain();
     run->clock_ms -= 40 * RETENTION_DAY_MS;
     append_now(run, "s");
-    retain(run, _i);
+    retain(run, way_of(_i));
     run->clock_ms += 40 * RETENTION_DAY_MS;
     append_now(run, "other");
     check_goes_between(run, AGE_NS - MINUTE_NS, AGE_NS + HOUR_NS + MINUTE_NS);
@@ -136,7 +141,7 @@ END_TEST
 
 START_TEST(no_start_with_a_clock_that_is_ahead_vouches_for_the_next)
 {
-    struct bucket_run *run = open_retaining(_i);
+    struct bucket_run *run = open_retaining(way_of(_i));
     for (unsigned start = 0; start < 3; start++) {
         restart_after(run, YEAR_MS * NS_PER_MS);
         append_now(run, "other");
@@ -156,7 +161,7 @@ START_TEST(events_expire_after_the_clock_was_ahead)
     append_now(run, "other");
     run->clock_ms -= YEAR_MS;
     append_now(run, "s");
-    retain(run, _i);
+    retain(run, way_of(_i));
     check_goes_between(run, AGE_NS - MINUTE_NS, AGE_NS + HOUR_NS + MINUTE_NS);
     bucket_run_free(run);
 }
@@ -165,7 +170,7 @@ END_TEST
 /* A suspend moves only the wall clock, and so does a jump. No timer is due for days. */
 START_TEST(a_suspend_is_reported_within_a_minute_and_a_corrected_clock_ends_that)
 {
-    struct bucket_run *run = open_retaining(_i);
+    struct bucket_run *run = open_retaining(way_of(_i));
     let_pass(run, DAY_NS + MINUTE_NS);
     ck_assert_uint_eq(delay_s_of(run), 0);
     for (uint64_t days = 1; days <= 2; days++) {
@@ -204,7 +209,7 @@ END_TEST
  * loop's index also chooses between downtime and a suspend. */
 START_TEST(a_busy_stream_has_its_delay_reported_without_a_gap)
 {
-    struct bucket_run *run = open_retaining(_i % WAYS);
+    struct bucket_run *run = open_retaining(way_of(_i));
     uint64_t late_below = 1;
     for (; late_below < 6 * 24; late_below++) {
         let_pass(run, HOUR_NS);
@@ -256,7 +261,7 @@ START_TEST(events_go_on_time_however_often_the_bucket_restarts)
 {
     enum { DAYS = 40 };
     static const unsigned hours_of[] = {24, 7 * 24, 1};
-    const enum way way = _i % WAYS;
+    const enum way way = way_of(_i);
     const bool crashes = _i / WAYS % 2 == 1;
     const unsigned hours = hours_of[_i / WAYS / 2];
     const uint64_t lost_ms = 1000 + (crashes ? min_u64(3600000, hours * 3600000 / 5) : 0);
@@ -308,7 +313,7 @@ END_TEST
 
 START_TEST(downtime_delays_a_trim_and_is_reported_until_then)
 {
-    struct bucket_run *run = open_retaining(_i % WAYS);
+    struct bucket_run *run = open_retaining(way_of(_i));
     let_pass(run, 2 * DAY_NS);
     ck_assert_uint_eq(delay_s_of(run), 0);
     if (_i >= WAYS) { /* The record is then in the snapshot of the segment before. */
@@ -349,7 +354,7 @@ END_TEST
  * retention, except in its first seconds. */
 START_TEST(a_node_that_crashes_often_keeps_three_quarters_of_its_time)
 {
-    struct bucket_run *run = open_retaining(_i);
+    struct bucket_run *run = open_retaining(way_of(_i));
     uint64_t running_ns = 0;
     for (; first_of(run, "s") == 0; running_ns += 3 * HOUR_NS) {
         ck_assert_uint_le(running_ns, AGE_NS * 4 / 3);
@@ -372,7 +377,7 @@ START_TEST(retention_that_is_turned_on_later_knows_the_ages)
         let_pass(run, HOUR_NS);
     }
     append_now(run, "other");
-    retain(run, _i);
+    retain(run, way_of(_i));
     let_pass(run, MINUTE_NS);
     /* The 12 events are 12 days to 1 day old. The ninth is just at the age of 4 days, and may be
      * late, because the table knows an age only to a 32nd. */
@@ -391,7 +396,7 @@ START_TEST(events_without_a_record_count_from_the_start)
     struct bucket_run *run = open_plain();
     append_now(run, "s");
     restart_after(run, 100 * DAY_NS);
-    retain(run, _i);
+    retain(run, way_of(_i));
     let_pass(run, 10 * NS_PER_MS);
     ck_assert_uint_eq(delay_s_of(run), 100 * 86400);
     check_goes_between(run, AGE_NS - MINUTE_NS, AGE_NS + HOUR_NS + MINUTE_NS);

@@ -280,7 +280,7 @@ static void harm_table(struct bucket_run *run, enum harm harm)
  * parts that are in memory. */
 START_TEST(a_harmed_table_hides_no_id_and_is_rebuilt)
 {
-    const enum harm harm = _i % HARMS;
+    const enum harm harm = (enum harm)(_i % HARMS);
     const bool restarts = _i / HARMS == 0, checks = _i / HARMS == 1;
     struct bucket_run *run = open_settled(false, 1U << 20);
     run->bucket->id_jobs.scheduler.config.check_bytes_per_s = 1U << 20;

@@ -62,7 +62,7 @@ START_TEST(verify_notices_wrong_entries)
     struct table_page page;
     uint8_t *bytes = mem_disk_bytes(run->mem, file->path)->ptr + table_page_offset(0);
     memcpy(&page, bytes, sizeof page);
-    edit_page(&page, _i);
+    edit_page(&page, (enum edit)_i);
     page.crc = table_page_crc(file, 0, &page);
     memcpy(bytes, &page, sizeof page);
     ck_assert_uint_eq(verify(run), 1);
