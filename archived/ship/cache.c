@@ -10,9 +10,11 @@
 #include <unistd.h>
 #include <xxhash.h>
 
+#include "common/datadir_write.h"
+
 /* Raise this when a field of struct local_segment or struct listed changes its meaning. */
 #define CACHE_VERSION 1U
-#define URL_FILE      CACHE_DIR "/url"
+#define URL_NAME      "url"
 
 struct cache_head {
     uint64_t checksum;
@@ -81,7 +83,8 @@ void cache_write(const struct config *config, uint64_t generation, const struct 
 bool cache_has_url(const struct config *config)
 {
     struct layout_path url;
-    const int fd = open(layout_path(config->dir, URL_FILE).text, O_RDONLY | O_CLOEXEC);
+    const int fd =
+        open(layout_path(config->dir, CACHE_DIR "/" URL_NAME).text, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return false;
     const ssize_t len = read(fd, url.text, sizeof url.text);
@@ -91,10 +94,9 @@ bool cache_has_url(const struct config *config)
 
 void cache_write_url(const struct config *config)
 {
-    const int fd = open(layout_path(config->dir, URL_FILE).text,
-                        O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    if (fd < 0)
-        return;
-    (void)!write(fd, config->archive.url, strlen(config->archive.url));
-    close(fd);
+    struct buf error = {0};
+    /* If this fails, the next start tries again. */
+    (void)!datadir_write_file(layout_path(config->dir, CACHE_DIR).text, URL_NAME,
+                              span_str(config->archive.url), &error);
+    buf_release(&error);
 }
