@@ -1,5 +1,5 @@
 /* Each cell of the table is a doubly linked list, so removal needs no search. The cells double when
- * there are as many entries, halve below a sixteenth of that, and are freed with the last entry. */
+ * there are as many entries, and halve below a sixteenth of that. */
 #include "common/hash_index.h"
 
 #include <stdlib.h>

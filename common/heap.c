@@ -1,6 +1,5 @@
 /* Fixes two thresholds of glibc's malloc, which would otherwise adapt by themselves. Blocks from
- * MAPPED_BYTES_MIN on get their own mapping, and so return to the system when freed. The heap is
- * trimmed when more than HEAP_SPARE_BYTES are free at its top. */
+ * MAPPED_BYTES_MIN on get their own mapping, and so return to the system when freed. */
 #include "common/heap.h"
 
 #include <malloc.h>

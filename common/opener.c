@@ -1,6 +1,5 @@
-/* A thread outside the sandbox opens the files read-only. Its reply is an errno, or 0 with a
- * descriptor. A process waits at most REPLY_MS_MAX, and discards a late reply before it asks
- * again. */
+/* A thread outside the sandbox opens the files. Its reply is an errno, or 0 with a descriptor. A
+ * process discards a late reply before it asks again. */
 #include "common/opener.h"
 
 #include <errno.h>

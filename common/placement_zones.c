@@ -1,8 +1,6 @@
 /* Places the buckets' replicas and leaders evenly on the nodes, and spreads them over zones.
  *
  * Only the *wanted* nodes take part: the members that are neither removed nor silent for too long.
- * The *score* is a hash of a bucket and a node, as in rendezvous hashing. A node is *preferred* if
- * its zone should have the leaders.
  *
  * 1. Each bucket takes the nodes with the highest scores that fit.
  * 2. Replicas move to nodes that hold at least two fewer, as long as such a move fits.

@@ -1,5 +1,4 @@
-/* Finds the limits on this process's open files and memory. A cgroup's file pages count as
- * available, because the kernel takes them back. */
+/* Finds the limits on this process's open files and memory. */
 #include "common/resources.h"
 
 #include <errno.h>
@@ -77,8 +76,7 @@ bool resources_are_short(int error)
            error == EAGAIN;
 }
 
-/* Returns the machine's memory. With strict overcommit (mode 2), memory that is committed but
- * unused isn't available. */
+/* Memory that is committed but unused isn't available with strict overcommit (mode 2). */
 static struct memory machine_memory(void)
 {
     const uint64_t total = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);

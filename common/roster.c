@@ -1,6 +1,4 @@
-/* Merges membership lists without consensus, by a total order on each node's entries. Entries are
- * marked as removed but never dropped, and `is_even` never becomes false again. So the order of the
- * changes doesn't matter, which nodes check by roster_hash. */
+/* Merges membership lists without consensus, by a total order on each node's entries. */
 #include "common/roster.h"
 
 #include <stdlib.h>

@@ -1,5 +1,4 @@
-/* The heap is a binary min-heap by time. Each timer knows its place in it, counted from 1, with 0
- * for one that isn't set. */
+/* The heap is a binary min-heap by time. */
 #include "common/timers.h"
 
 static void settle(struct timers *timers, struct timer *timer);

@@ -222,8 +222,7 @@ static void add_of_filter(struct clues *clues, struct clue_set *set, const struc
     }
 }
 
-/* Adds a pattern's clue. A long literal keeps its end, where names differ more than at their
- * beginning. */
+/* A long literal keeps its end, where names differ more than at their beginning. */
 static void add_of_pattern(struct clues *clues, struct clue_set *set,
                            const struct filter_prefix *pattern, enum kind kind)
 {

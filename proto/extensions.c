@@ -119,7 +119,7 @@ static bool take(struct span *list, unsigned *ret_kind, struct span *ret_bytes)
     return !at.bad;
 }
 
-/* Checks one item. Times must stay below 2^63 nanoseconds. */
+/* Times must stay below 2^63 nanoseconds. */
 static bool is_valid(unsigned kind, struct span bytes)
 {
     if (kind == EXTENSION_SCHEDULE)

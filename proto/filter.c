@@ -2,10 +2,7 @@
  * stream's name is matched against all patterns at once, by a binary search among their prefixes.
  * Likewise, an event's type and each of its tags are searched for once among the words of all
  * items. Only the items that one of them *triggers* are then tested. An item's triggers are its tag
- * that the fewest other items share, or all of its names if those are as rare.
- *
- * Each sorted prefix has in `shorter` the index of the nearest earlier one that it begins with, or
- * -1. */
+ * that the fewest other items share, or all of its names if those are as rare. */
 #include "proto/filter.h"
 
 #include <stdlib.h>
@@ -123,7 +120,7 @@ static enum err count_words(struct span list, struct filter *counts)
     return is_item_empty ? ERR_INVALID : ERR_OK;
 }
 
-/* Counts a word. Returns false if it is invalid, or one too many. */
+/* Returns false if the word is invalid, or one too many. */
 static bool count_word(const struct rec_filter_word *word, struct filter *counts)
 {
     const size_t len = word->text.len;
@@ -305,16 +302,13 @@ bool filter_fits(const struct filter *filter, const struct filter_event *event)
            (!filter->has_key || has_key(filter, event));
 }
 
-/* Whether the event is a record of the deletion log that the filter hasn't asked for. That log
- * tells of all streams. A user's permitted patterns serve as filters, so a pattern must match no
- * more here than it does as a permission. Permissions use glob_match_key: unlike glob_match, it
- * matches a name that begins with `$` only by `*` alone or by a pattern that begins with `$`, so
- * `*s` doesn't grant `$deletions`.
+/* Whether the event is a record of the deletion log that the filter hasn't asked for. A user's
+ * permitted patterns serve as filters, so a pattern must match no more here than it does as a
+ * permission. Permissions use glob_match_key: unlike glob_match, it matches a name that begins with
+ * `$` only by `*` alone or by a pattern that begins with `$`, so `*s` doesn't grant `$deletions`.
  *
- * In a filter with event types, not even `*` asks for the deletion log, because applications use
- * types such as "Deleted" for their own events. Only the four types of the server's records are
- * hidden. Others pass: the placeholders in a copied store, and the events of a client's stream of
- * this name, which version 0.1.0 allowed. */
+ * Only the four types of the server's records are hidden. Others pass: the placeholders in a copied
+ * store, and the events of a client's stream of this name, which version 0.1.0 allowed. */
 static bool hides_deletion(const struct filter *filter, struct span stream, struct span name)
 {
     if (!span_equal(stream, span_str(DELETIONS_STREAM)))

@@ -169,8 +169,7 @@ static struct filter_gaps *use(struct gaps *gaps, const struct gap_reader *reade
     return NULL;
 }
 
-/* Starts an empty list of gaps for the reader. Returns NULL if it may want erased events, because a
- * later erasure could put one into a gap. */
+/* Starts an empty list of gaps for the reader. Returns NULL if it may want erased events. */
 static struct filter_gaps *remember(struct gaps *gaps, const struct gap_reader *reader)
 {
     if (may_want_erased(reader->filters[0]) || may_want_erased(reader->filters[1]))

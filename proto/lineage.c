@@ -1,10 +1,5 @@
 /* A checkpoint is valid up to the lowest `shared` of all histories after its own, and not at all if
- * it is of another store.
- *
- * A history's record has `shared`, the position up to which it agrees with the history before it,
- * and `parent`, the generation of its backup. The restore has dropped the positions in (restored,
- * bound]. An id is a time in seconds with random bits. That of a store's first history has the
- * store's fingerprint in place of the time. */
+ * it is of another store. A history's restore has dropped the positions in (restored, bound]. */
 #include "proto/lineage.h"
 
 #include "common/generation.h"

@@ -1,5 +1,5 @@
 /* Maps the supervisor's file, writable for the bucket and read-only for netd, and keeps it out of
- * core dumps. The pages that the shelf no longer uses go back to the system, a little at a time. */
+ * core dumps. */
 #include "proto/shelf_map.h"
 
 #include <sys/mman.h>

@@ -114,8 +114,7 @@ static int excess(const struct table *table, const struct layout *layout, int wi
     return sum - width;
 }
 
-/* Narrows the gaps, then hides spare columns, then narrows the widest ones. The first column names
- * its row, and is never narrowed. */
+/* The first column names its row, and is never narrowed. */
 static void fit(const struct table *table, int width, struct layout *layout)
 {
     if (excess(table, layout, width) > 0)

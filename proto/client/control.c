@@ -101,7 +101,7 @@ bool control_client_try(struct control_client *client, const struct msg *request
                     receive(client, now_ms() + client->answer_ms_max, &message) &&
                     msg_unpack(&message, ret_answer) == ERR_OK;
     buf_release(&out);
-    if (answered && ret_answer->tag == request->tag + 1) /* messages are numbered that way */
+    if (answered && ret_answer->tag == request->tag + 1)
         return true;
     *ret_refusal = answered && ret_answer->tag == TAG_refusal
                        ? ret_answer->u.refusal.text

@@ -1,6 +1,5 @@
 /* Parses what a subscription pushes to a client. An event is [message, subscription, cursor,
- * event], and a report of progress is [position, subscription, source, next]. Anything else is
- * PUSH_OTHER. */
+ * event], and a report of progress is [position, subscription, source, next]. */
 #include "proto/client/push.h"
 
 struct push push_read(struct span reply)
