@@ -65,8 +65,7 @@ static uint64_t spare_bytes(struct netd_env *env)
     return resident > used ? resident - used : 0;
 }
 
-/* Trims the heap once the spare memory has grown by HEAP_SPARE_BYTES. spare_min is the part that
- * trimming couldn't return. */
+/* Trims the heap once the spare memory has grown by HEAP_SPARE_BYTES. */
 static void give_back_memory(struct netd_loop *loop)
 {
     const uint64_t spare = spare_bytes(&loop->env.env);

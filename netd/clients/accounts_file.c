@@ -2,13 +2,12 @@
  * and puts its users in force (accounts.c).
  *
  * A changed file is read only when two looks in a row agree, so that a half-written one is unlikely
- * to be taken. A file with an error leaves the users as they were. If there are none yet, only the
- * operator gets in. A transient error, such as a lack of descriptors, is tried again at each
- * look. */
+ * to be taken. A file with an error leaves the users as they were. If there are none yet, the
+ * supervisor's copy of the file counts, and without that only the operator gets in. A transient
+ * error, such as a lack of descriptors, is tried again at each look. */
 #include "netd/clients/sockets.h"
 #include "netd/clients/users_file.h"
 
-/* The time between two looks at the file. */
 #define LOOK_MS 250U
 
 static void take_file(struct clients *clients, struct accounts_file *source);

@@ -1,6 +1,5 @@
-/* A connection's channels and patterns lie in one buffer, in the order of subscription. Each entry
- * is a byte for its kind, a byte for its length, and its text. There are at most CHANNELS_MAX
- * entries, so lookups are linear. */
+/* A connection's channels and patterns lie in one buffer. There are at most CHANNELS_MAX entries,
+ * so lookups are linear. */
 #include "netd/clients/channels.h"
 
 #include <string.h>

@@ -99,8 +99,7 @@ static void on_poll(uv_poll_t *handle, int status, int events)
         read_input(client);
 }
 
-/* Goes on opening the connection. Returns false if there is nothing to read yet, or it was
- * closed. */
+/* Returns false if there is nothing to read yet, or the connection was closed. */
 static bool open_up(struct client *client)
 {
     const enum err err = opening_go_on(client);
@@ -112,8 +111,7 @@ static bool open_up(struct client *client)
     }
     connection_of(client)->is_open = true;
     client->is_encrypted = connection_of(client)->tls != NULL;
-    /* The connection is plain although network.tls_only is set. It counts as unauthenticated (a
-     * "stranger"), with the limits of those. */
+    /* The connection is plain although network.tls_only is set, so it counts as a stranger. */
     if (client->wants_tls) {
         client->authenticated = false;
         if (!client->stranger.counted)
@@ -136,8 +134,8 @@ static void read_input(struct client *client)
         client_close(client);
 }
 
-/* Reads through TLS. The bytes of records without data count too, against the limit of a client
- * that hasn't logged in. */
+/* The bytes of records without data count too, against the limit of a client that hasn't logged
+ * in. */
 static ssize_t read_tls(struct client *client, void *to, size_t room)
 {
     struct connection *connection = connection_of(client);

@@ -53,8 +53,7 @@ static enum err look_at_first_byte(struct client *client)
 }
 
 /* The poll reports a postponed handshake again in the next turn. Time that the client spends
- * waiting for this node doesn't count towards its time to log in, which strangers_renew
- * restarts. */
+ * waiting for this node doesn't count towards its time to log in. */
 static enum err shake_hands(struct client *client)
 {
     struct connection *connection = connection_of(client);

@@ -60,10 +60,9 @@ static void publish(struct cluster *cluster)
 
 /* --- The first change --- */
 
-/* Whether the list may be changed or begun; otherwise `why` says why not. A first list shuts older
- * programs out, and no bucket of a node with a list begins a new log, so all nodes must be upgraded
- * and all logs begun. An unreachable `but_node` is exempt, because it is being replaced or
- * removed. */
+/* Whether the list may be changed or begun. A first list shuts older programs out, and no bucket of
+ * a node with a list begins a new log, so all nodes must be upgraded and all logs begun. An
+ * unreachable `but_node` is exempt, because it is being replaced or removed. */
 static bool may_change(struct cluster *cluster, uint64_t but_node, struct buf *why)
 {
     if (cluster_is_listed(cluster))
@@ -125,8 +124,7 @@ void changes_tell_zone(struct cluster *cluster, uint64_t now_ms)
     }
 }
 
-/* Writes this node's zone into its entry. The format is raised last, because that shuts older
- * programs out. */
+/* The format is raised last, because that shuts older programs out. */
 static bool record_zone(struct cluster *cluster, uint64_t now_ms, struct buf *why)
 {
     const struct config *config = cluster->config.config;

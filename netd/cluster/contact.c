@@ -1,11 +1,10 @@
-/* A node is cut off if it hears no majority and knows no bucket's leader. After `patience_ms` of
- * that, it *dismisses* its waiting clients, once. A node that has lost a peer, but isn't cut off
- * CONTACT_SETTLE_MS later, *invites* that peer's clients. News of single peers waits as long, and
- * is given once for each change.
+/* A node that has been cut off for `patience_ms` *dismisses* its waiting clients, once. A node that
+ * has lost a peer, but isn't cut off CONTACT_SETTLE_MS later, *invites* that peer's clients. News
+ * of single peers waits as long, and is given once for each change.
  *
  * Both actions serve clients that fail over by Redis Sentinel's protocol. To dismiss is to close a
  * connection that waits for events, so that its client tries another node. To invite is to announce
- * this node as the master. The *census* counts the nodes and leaders that this node hears. */
+ * this node as the master. */
 #include "netd/cluster/contact.h"
 
 bool census_is_cut_off(const struct census *census)

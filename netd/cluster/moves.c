@@ -26,7 +26,6 @@ static void choose_fed(struct cluster *cluster);
 static void tell_wanted(const struct cluster *cluster, uint32_t bucket);
 static void send_holds(const struct cluster *cluster, uint32_t bucket);
 
-/* A peer's boot number is 0 while there is no session with it. */
 static bool is_alive(const struct cluster *cluster, uint32_t node)
 {
     return node == cluster->self ||
@@ -186,8 +185,7 @@ static void add_node(struct router_nodes *nodes, uint32_t node, bool alive)
         nodes->list[nodes->count++] = (struct router_node){.node = node, .alive = alive};
 }
 
-/* Tells the router the bucket's nodes. Unreachable wanted nodes count too, so that the router asks
- * them as soon as they are back. */
+/* Unreachable wanted nodes count too, so that the router asks them as soon as they are back. */
 static void route(struct cluster *cluster, uint32_t bucket)
 {
     const struct local_bucket *local = &cluster->locals[bucket];

@@ -75,7 +75,6 @@ bool ranks_update(struct ranks *ranks)
     return changed;
 }
 
-/* Whether this node hears a majority. One that doesn't is more likely cut off itself. */
 static bool hears_most(const struct ranks *ranks)
 {
     uint32_t count = 0;

@@ -181,8 +181,6 @@ static void place_in_view(const struct cluster *cluster, struct cluster_view *vi
     }
 }
 
-/* Lists the pairs of nodes whose direct link is down, so that they talk through a third node, or
- * keeps breaking. */
 static void view_links(const struct cluster *cluster, struct cluster_view *view)
 {
     const struct peers *peers = cluster->peers;

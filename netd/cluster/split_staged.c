@@ -89,7 +89,7 @@ void staged_on_item(struct cluster *cluster, uint32_t address, const struct msg_
         msg_pack_relay(out, relay);
 }
 
-/* The node is as far as its slowest replica. A node without dividers has closed every step. */
+/* A node without dividers has closed every step. */
 void staged_describe(const struct cluster *cluster, struct rec_split_node *own)
 {
     const struct split *split = &cluster->split;

@@ -127,8 +127,7 @@ static enum handled try_command(struct request *request, struct args *args)
     return permission == NOT_PARSED ? HANDLED_FAILED : HANDLED_DONE;
 }
 
-/* Checks a command's permissions, and then deletion.streams. `args` begin with the command's
- * name. */
+/* `args` begin with the command's name. */
 static enum permission ask(const struct config *config, const struct user *user,
                            const struct command *command, struct args args, struct buf *denied)
 {

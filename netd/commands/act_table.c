@@ -1,5 +1,4 @@
-/* Expands commands.def into the table of acts (netd/users/acts.h). The commands come first, so a
- * command has the same index here as in `commands`. */
+/* Expands commands.def into the table of acts (netd/users/acts.h). */
 #include "netd/commands/act_table.h"
 
 enum {

@@ -210,8 +210,8 @@ static enum handled start(struct request *request, const struct deletion *deleti
     return HANDLED_LATER;
 }
 
-/* Checks all streams before any is touched. PERSIST deletes nothing, and must be able to end the
- * trims of a stream that has left deletion.streams. */
+/* PERSIST deletes nothing, and must be able to end the trims of a stream that has left
+ * deletion.streams. */
 static enum handled check_keys(struct request *request, const struct deletion *deletion)
 {
     const struct rec_deletion_ask *ask = &deletion->ask;
@@ -238,7 +238,6 @@ static enum handled check_keys(struct request *request, const struct deletion *d
     return HANDLED_STALL;
 }
 
-/* Returns the data format that all nodes must know before this ask may be stored. */
 static enum data_format format_of(const struct rec_deletion_ask *ask)
 {
     if ((ask->flags & DELETION_BOUNDED) != 0)
@@ -258,8 +257,7 @@ static void print_payload(const struct request *request, struct buf *out)
     buf_printf(out, "}");
 }
 
-/* Builds the append to `$deletions` for one stream. The lookup's body holds the records until the
- * answer comes. */
+/* The lookup's body holds the records until the answer comes. */
 static void prepare(struct lookup *lookup, const struct deletion *deletion, const struct key *key,
                     struct span payload)
 {

@@ -1,6 +1,6 @@
 /* Logs each kind of doubt once in a process's life, so a client can't flood the log. A key or
  * filter that matches nothing is logged once for each distinct argument, until a small table of
- * their hashes is full. */
+ * their first bytes is full. */
 #include "netd/commands/doubts.h"
 
 #include "common/json_quote.h"

@@ -1,8 +1,7 @@
 /* Handles SUBSCRIBE, PSUBSCRIBE, UNSUBSCRIBE and PUNSUBSCRIBE.
  *
  * The clients' port accepts only channels that look like Sentinel's, and answers others as an
- * unknown command. A command subscribes to all its channels or to none. Messages aren't stored, and
- * a client without room for pushes misses them. */
+ * unknown command. A command subscribes to all its channels or to none. Messages aren't stored. */
 #include "netd/commands/pubsub.h"
 
 #include "netd/commands/command.h"

@@ -1,8 +1,7 @@
 /* Handles SENTINEL and ROLE, and sends the messages on Sentinel's channels when
  * netd/cluster/contact.c says so.
  *
- * The nodes' addresses are chosen for each client, by how it has connected. A node that is stalled
- * doesn't name itself as the master. */
+ * The nodes' addresses are chosen for each client, by how it has connected. */
 #include "netd/commands/sentinel.h"
 
 #include <arpa/inet.h>
@@ -369,7 +368,6 @@ static uint32_t count_others(const struct services *services, const struct asker
     return count;
 }
 
-/* Returns the highest index of a node plus 1, or 0 on a single node. */
 static uint32_t nodes_end(const struct services *services)
 {
     const struct peers *peers = cluster_peers(services->cluster);

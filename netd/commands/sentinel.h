@@ -1,6 +1,6 @@
 /* Redis Sentinel's protocol, by which client libraries fail over. Each node names itself as the
- * master unless it is cut off, and the other nodes as sentinels. So a client uses the first of its
- * addresses that can serve it. Nothing is elected or stored. */
+ * master unless it is cut off or stalled, and the other nodes as sentinels. So a client uses the
+ * first of its addresses that can serve it. Nothing is elected or stored. */
 #pragma once
 
 #include "netd/services.h"

@@ -1,7 +1,6 @@
 /* Chooses the addresses at which netd tries to reach another node, and which node the TLS handshake
  * expects there. A *dial* is the outgoing connection to one node, or to a *seed*: an entry of
- * network.peers whose node isn't known. Hints are addresses that a callback supplies. dial.c makes
- * the connections.
+ * network.peers whose node isn't known.
  *
  * One pass of tries covers the addresses of the node's name, then those that were learned, then
  * hints. A learned address is one that the node has announced, that its hello came from, or at

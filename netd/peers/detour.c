@@ -3,10 +3,7 @@
  *
  * 1. Without a session, hellos try the direct way and the neighbours in turn, TRY_MS each.
  * 2. After BREAKS_TO_AVOID broken direct sessions in a row, a detour is tried first.
- * 3. If the link fails again soon after a detour has ended, the next detour lasts longer.
- *
- * On a detour, is_dialled says that a new connection was made, is_proven that our probe has passed
- * on it, and has_proven that the other node's has. */
+ * 3. If the link fails again soon after a detour has ended, the next detour lasts longer. */
 #include "netd/peers/detour.h"
 
 #include "netd/peers/internal.h"
@@ -304,9 +301,8 @@ static void send_probe(struct peer_node *node, uint64_t now_ms)
 }
 
 /* Sends or judges the probe of the direct link. A direct session is probed only if a third node
- * could take over: otherwise small messages that pass are better than none. `told` is the number of
- * the last probe frame that the other node gossips as received. It is 0 from a program that knows
- * no probes, for which a new connection is proof enough. */
+ * could take over: otherwise small messages that pass are better than none. `told` is 0 from a
+ * program that knows no probes, for which a new connection is proof enough. */
 static void probe(struct peer_node *node, uint64_t now_ms)
 {
     struct detour *detour = &node->detour;

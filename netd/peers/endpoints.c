@@ -1,7 +1,7 @@
 /* Chooses the address that a client is given for another node. A specific listen address is given
  * as it is. A wildcard is replaced by the IP at which this node reaches the other one, or by the IP
  * that the client has dialled if both nodes share a machine. A loopback listener is given only to a
- * client on the same machine. Port 0 means no endpoint. */
+ * client on the same machine. */
 #include "netd/peers/endpoints.h"
 
 #include <arpa/inet.h>

@@ -7,7 +7,7 @@
  *
  * A hello tells the sender's directory, its addresses, and in `listed` the version of its own entry
  * plus 1. A node is *displaced* if the list has another directory under its index, and its hello is
- * then refused. An address at which a node was *heard* is a further one to dial. */
+ * then refused. */
 #include "common/address.h"
 #include "common/assert.h"
 #include "common/config_keys.h"
@@ -190,7 +190,6 @@ bool peers_is_displaced(const struct peers *peers, uint32_t node, uint64_t liste
     return entry != NULL && entry->directory != directory && listed <= entry->version + 1;
 }
 
-/* Decides whether a frame's sender may have a session, and learns its addresses from a hello. */
 enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
                                const struct peer_head *head, struct span frame)
 {

@@ -10,7 +10,6 @@
 /* Frames for one node in one turn of the loop (about 1 MiB), so that other nodes get their turn. */
 #define BURST_MAX 12u
 
-/* Sends frames in the order of their priority, until the way is full or nothing is left. */
 static void send_frames(struct peer_node *node)
 {
     struct peers *peers = node->peers;

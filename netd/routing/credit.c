@@ -41,8 +41,8 @@ void credit_take(struct credit *credit, uint32_t price)
     credit->peak_bytes = max_u64(credit->peak_bytes, credit->owed_bytes);
 }
 
-/* Rules 1 and 2. The router calls this before credit_give_back, so the read's price is still owed,
- * and the limit is binding if one more such read wouldn't be allowed. */
+/* Rules 1 and 2. The read's price is still owed, so the limit is binding if one more such read
+ * wouldn't be allowed. */
 void credit_on_reply(struct credit *credit, uint32_t price, bool is_scan, const struct msg *reply,
                      uint64_t took_ms)
 {

@@ -48,11 +48,10 @@ void route_expire(struct route *route, uint64_t now_ms, bool all)
     expire(route, &route->fresh.unasked, now_ms, all);
 }
 
-/* Fails the list's calls whose deadline has passed. Most calls stand in the order of their
- * deadlines, so the search ends at the first one that has time left. With `all` it looks at every
- * call, because some have less time than those before them. Calls without a deadline wait for ever:
- * a subscription follows its bucket whenever it comes back. A now_ms of UINT64_MAX means that the
- * bucket is down. */
+/* Most calls stand in the order of their deadlines, so the search ends at the first one that has
+ * time left. With `all` it looks at every call, because some have less time than those before them.
+ * Calls without a deadline wait for ever: a subscription follows its bucket whenever it comes back.
+ * A now_ms of UINT64_MAX means that the bucket is down. */
 static void expire(struct route *route, struct call_list *list, uint64_t now_ms, bool all)
 {
     for (struct call *call = begin_walk(route, list); call != NULL; call = walk_on(route)) {
@@ -85,7 +84,6 @@ static bool outlasts_writers(const struct route *route, uint64_t waited_ms)
     return impatience_judge(&route->append_impatience, waited_ms, WAIT_NO_DEADLINE) != WAIT_GOES_ON;
 }
 
-/* Reads are shed only while flow control holds them back (lacks_credit). */
 void route_shed(struct route *route)
 {
     route->reads_wait_ms =
@@ -97,8 +95,8 @@ void route_shed(struct route *route)
 }
 
 /* Refuses the appends whose clients have given up, and those outside a pipeline that have waited
- * longer than clients do. A connection's appends all go at once, so that its pipeline gets no gap.
- * An append's demand is NONE if its client has given up, and ALONE if it is outside a pipeline. */
+ * longer than clients do. A connection's appends all go at once, so that its pipeline gets no
+ * gap. */
 static void drop_unwanted(struct route *route)
 {
     for (struct call *call = begin_walk(route, &route->appends); call != NULL;
@@ -114,8 +112,7 @@ static void drop_unwanted(struct route *route)
 
 /* Sheds calls from one queue, and returns how long the oldest has waited. Only calls that were
  * passed over when a reply made room count: the others wait for a replica that is unreachable, not
- * for a busy one. A scan that has begun is finished, and an append that was sent before stays,
- * because it may be stored. */
+ * for a busy one. */
 static uint64_t shed(struct route *route, struct call_list *queue, uint64_t answered_ms)
 {
     const uint64_t now_ms = route->router->now_ms;

@@ -7,10 +7,7 @@
  * 3. Without a match, `after` moves up to what was read. With one, `after` moves to just below it,
  *    the condition names it as a hint, and the remaining conditions aren't read.
  * 4. The append is submitted again with these conditions, until it has another reply, or its
- *    deadline has passed.
- *
- * The revised conditions are equivalent to the original ones, because committed events never begin
- * to match. */
+ *    deadline has passed. */
 #include "netd/routing/far.h"
 
 #include <stdlib.h>
@@ -190,9 +187,9 @@ static void on_answer(struct call *call, const struct msg *reply)
     call->done(call, reply);
 }
 
-/* Step 4. An earlier copy of the append may still be unanswered, so it keeps `maybe`, the flag that
- * a replica may have stored it, and is sent with APPEND_RETRY. For the same reason a failed read
- * may have to be reported as "outcome unknown". */
+/* Step 4. An earlier copy of the append may still be unanswered, so it keeps `maybe`, and is sent
+ * with APPEND_RETRY. For the same reason a failed read may have to be reported as "outcome
+ * unknown". */
 static void on_read(struct far_reader *reader, const struct msg *failure)
 {
     struct far_append *append = (struct far_append *)reader;

@@ -4,9 +4,8 @@
  * waits for a round.
  *
  * The invariant is that a `need` may be too high, which only delays a read, but is never too low.
- * The one exception is in fresh_on_refusal. In recent_until_ms, 0 means that no write of that kind
- * is recent, and UINT64_MAX that the next tick starts its time. WRITE_FORGOTTEN stands for the
- * writes of the netd before this one. */
+ * The one exception is in fresh_on_refusal. WRITE_FORGOTTEN stands for the writes of the netd
+ * before this one. */
 #include "netd/routing/fresh.h"
 
 #include <stdio.h>
@@ -108,7 +107,7 @@ static struct span id_name(const struct uuid *id)
 
 /* --- reads --- */
 
-/* Queues a read. It is *bound*, that is, subject to the rules above, unless its consistency is
+/* Queues a read. It is *bound*, that is, subject to the rules of fresh.h, unless its consistency is
  * `any`, the node has no others (`origin` is 0), it goes to the leader anyway, or it continues a
  * scan. */
 void fresh_add_read(struct route *route, struct call *call)

@@ -1,6 +1,6 @@
 /* Builds the request for the next chunk of a scan from its cursor. Streams, partitions and buckets
- * count in versions, sequences and positions, and each have their own message, with mostly the same
- * fields. This is a plain copy: the cursor's owner advances `from`, and the router sets req_id. */
+ * each have their own message, with mostly the same fields. This is a plain copy: the cursor's
+ * owner advances `from`, and the router sets req_id. */
 #include "netd/routing/scan_cursor.h"
 
 #define RANGE_OF(cursor)                                                                           \
