@@ -3,8 +3,8 @@
  * A start reads how far compaction has come, if that record fits the log and its files. It removes
  * a half-written segment, and loads the deletions that still wait. Each turn then retries a failed
  * load, applies the retention policies, and advances compaction, which is told if the log awaits a
- * repair. All of this is skipped until `deletions.possible` is set: by the data format, or by
- * finding compaction's progress file. */
+ * repair. All of this is skipped until `deletions.possible` is set: by the data format, by finding
+ * compaction's progress file, or by an entry that deletes or trims. */
 #include "bucketd/core/bucket_internal.h"
 
 #define WITHIN_NS_DEFAULT   (RETENTION_DAY_MS * NS_PER_MS)

@@ -3,9 +3,8 @@
  *
  * Reads first go to the gate (events/gate.h), which then calls dispatch_read.
  *
- * Messages of other replicas arrive at bucket_on_peer_message. They are dropped if this replica is
- * being removed, or if Raft doesn't admit their sender. Repair and the eviction of retention
- * settings read Raft's heartbeats too. */
+ * Messages of other replicas are dropped if this replica is being removed, or if Raft doesn't admit
+ * their sender. Repair and the eviction of retention settings read Raft's heartbeats too. */
 #include "bucketd/core/bucket_internal.h"
 
 static void follow(struct bucket *bucket, uint32_t link, const struct msg_follow_req *req);

@@ -153,7 +153,6 @@ uint64_t env_jobs_reading_ns(struct env *env)
     return 0;
 }
 
-/* A job names the segments whose indexes it uses: `indexes` of them, from `segment` on. */
 bool env_jobs_use_index(const struct env *env, uint64_t segment)
 {
     for (const struct job *job = LIST_FIRST(&env->core.running); job != NULL;

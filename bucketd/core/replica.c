@@ -118,8 +118,7 @@ static void on_resumed(void *ctx)
     append_retry_waiting(&bucket->appends);
 }
 
-/* All waiting appends are answered now. Clients send them again, with the same event ids, to the
- * new leader. */
+/* Clients send the failed appends again, with the same event ids, to the new leader. */
 static void on_deposed(void *ctx)
 {
     struct bucket *bucket = ctx;

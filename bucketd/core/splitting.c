@@ -1,10 +1,8 @@
-/* Connects a bucket with split/. This file passes on netd's messages, and turn.c calls it twice in
- * each iteration of the event loop: before the log is written, and after Raft may have committed.
+/* Connects a bucket with split/.
  *
  * A staged replica (config.staged_plan) belongs to a new bucket: it copies the old one's entries if
  * it leads, and reports its progress. Any other replica follows the split's step. A replica of
- * SPLIT_BUCKET, whose log decides the step, reports it to netd instead. Both calls return when they
- * want to be called next. */
+ * SPLIT_BUCKET, whose log decides the step, reports it to netd instead. */
 #include "bucketd/core/bucket_internal.h"
 
 static struct stage_merges merges_of(const struct bucket *bucket);

@@ -1,4 +1,4 @@
-/* Judges a replica's disk by the rules of stalls.h. A wait is slow from `limit_ns` on. */
+/* Judges a replica's disk by the rules of stalls.h. */
 #include "bucketd/core/stalls.h"
 
 #include "bucketd/core/env.h"

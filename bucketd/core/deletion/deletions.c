@@ -247,8 +247,6 @@ static void apply(struct deletions *deletions, const struct queued *head, struct
     }
 }
 
-/* `since_ms` is the time of the oldest waiting erasure, and `newer_ms` that of the oldest since the
- * last pass began. 0 means none. */
 static void add_erasures(struct deletions *deletions, const struct queued *head,
                          const struct deletion *deletion)
 {

@@ -41,7 +41,6 @@ static const struct record *record_at(const struct erasures *erasures, size_t at
     return (const void *)(erasures->records.ptr + at);
 }
 
-/* The hash table keeps 32 bits of each key's hash, which it calls `tag`. */
 static uint32_t tag_of(const struct erasures *erasures, uint32_t partition, struct span stream,
                        uint64_t version)
 {

@@ -1,6 +1,5 @@
 /* Remembers the last erasures in bounded memory. An erasure changes no version, so a check of
- * versions wouldn't notice it. The watermark just after the erasure is stored as the end of the
- * name's range in a `struct erasures`.
+ * versions wouldn't notice it.
  *
  * New erasures go into the set `newer`. When that is full, it becomes `older`, and the former
  * `older` is reduced to the highest watermark of each partition (`forgotten`). A lookup takes the

@@ -1,7 +1,6 @@
 /* Converts a position or a sequence into a stream's version or a partition's sequence, by a binary
- * search that reads events (query.h). The range counts versions if it names a stream, and otherwise
- * sequences. The search works because both positions and sequences ascend within a partition, and
- * so within each of its streams.
+ * search that reads events (query.h). The search works because both positions and sequences ascend
+ * within a partition, and so within each of its streams.
  *
  * The invariant is that the events below range->low are below the target, and those from
  * range->high on are not. */

@@ -74,8 +74,8 @@ static enum err find_cached(struct events *events, uint32_t partition, struct sp
     return ERR_OK;
 }
 
-/* Tries each generation's id. A client may have given such an id to an event of its own. That event
- * is no eviction, and only uses the generation up. */
+/* A client may have given a generation's id to an event of its own. That event is no eviction, and
+ * only uses the generation up. */
 static enum err look_up(struct events *events, uint32_t partition, struct span name, uint64_t next,
                         struct evictions *ret_evictions)
 {

@@ -225,7 +225,6 @@ static enum err write_readers_bound(struct events *events, uint64_t position)
     return err;
 }
 
-/* ERR_AGAIN: the log takes no entry now. ERR_FULL: the disk is full. */
 static enum err write_bound(struct events *events, uint64_t bound)
 {
     const enum err err =

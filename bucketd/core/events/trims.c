@@ -9,9 +9,7 @@
  *
  * The invariant is that a stream's beginning only rises, and never passes its next version.
  *
- * A stream's `ends` are its first and its next version, with this transaction's events, and
- * `stored` is its next version without them. The stream `$deletions`, which logs deletions, is
- * never trimmed by a rule. */
+ * The stream `$deletions` is never trimmed by a rule. */
 #include "bucketd/core/events/events.h"
 
 #include <stdio.h>
@@ -140,9 +138,6 @@ uint64_t trims_erased_below(const struct rec_deletion_ask *ask, uint64_t next)
     return (ask->flags & DELETION_BOUNDED) != 0 ? min_u64(ask->number, next) : next;
 }
 
-/* Raises stream->ends.first by one ask. DELETION_KEEP and DELETION_CONFIGURE keep the newest
- * `number` events (the latter all, for 0), DELETION_BELOW those from that version on, and
- * DELETION_STREAM erases the stream. */
 enum err trims_find_first(struct events *events, uint32_t partition, const struct uuid *key,
                           const struct rec_deletion_ask *ask, struct tx_stream *stream)
 {

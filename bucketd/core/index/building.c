@@ -92,9 +92,7 @@ static void job_work(struct job *base, struct disk *disk)
     job->err = segment_files[job->kind].build(disk, &job->salt);
 }
 
-/* A corrupt segment isn't read again until it is replaced, which asks for the file anew.
- * retry_may_help is true for an error of the disk. After a success, cached handles of the segment's
- * files are dropped, and its index takes up the new one. */
+/* A corrupt segment isn't read again until it is replaced, which asks for the file anew. */
 static void job_done(struct job *base)
 {
     struct building_job *job = (struct building_job *)base;

@@ -1,5 +1,4 @@
-/* Lookups count a page's uses (index_cache_use). A page that eviction picks loses one of them, and
- * goes if it has none. All pages are in one dense list, in which each knows its place, and the last
+/* All pages of the index cache are in one dense list, in which each knows its place, and the last
  * page fills the gap of a removed one. */
 #include "bucketd/core/index/cache.h"
 

@@ -1,10 +1,6 @@
-/* Reads one index file of a sealed segment, and gives checked access to its entries. The file has a
- * header page, data pages, and a table of their CRCs. Opening verifies the header and the table.
- * Nothing else is believed before its page's CRC was checked, and no count or offset is used before
- * it was compared with the section it points into.
- *
- * Pages are loaded on demand, as file.h describes. A read that must wait for the disk fails like a
- * corrupt page, but sets `waits`, by which the caller tells the two apart.
+/* Reads one index file of a sealed segment, and gives checked access to its entries. Opening
+ * verifies the header and the table of CRCs. Nothing else is believed before its page's CRC was
+ * checked, and no count or offset is used before it was compared with the section it points into.
  *
  * An entry describes a stream, a partition or a term, and has a list of its events' offsets. A
  * `bucket` here is a range of entries in the file's hash fanout. */
@@ -187,8 +183,8 @@ void index_file_use_cache(struct index_file *file, struct index_cache *cache)
     index_cache_pin(cache, file->held);
 }
 
-/* Returns verified bytes, or NULL. Bytes that were joined from cached pages lie in the cache's
- * scratch buffer, until the next such call. */
+/* Bytes that were joined from cached pages lie in the cache's scratch buffer, until the next such
+ * call. */
 const uint8_t *index_file_at(struct index_file *file, uint64_t offset, uint64_t len)
 {
     if (offset < INDEX_PAGE || offset > file->layout.page_crcs ||

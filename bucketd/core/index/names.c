@@ -6,8 +6,7 @@
  * sorted, and found by bisection.
  *
  * The index is built from the offsets in index.eidx and the events themselves, and depends on
- * nothing else. A check therefore builds it again, and compares the bytes. A segment with more than
- * NAMES_MAX names gets a file without names, which rules nothing out. */
+ * nothing else. A check therefore builds it again, and compares the bytes. */
 #include <stdio.h>
 #include <stdlib.h>
 

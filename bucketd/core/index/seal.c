@@ -5,8 +5,7 @@
  * in memory, and the job is retried, so no lookup ever lacks an index.
  *
  * A newly sealed segment gets its job at once (seal_start). An index that was rebuilt may have to
- * wait for a running job (seal_soon), and `segments->waiting` is then its segment's number plus 1.
- * seal_at_once writes in the caller's thread. */
+ * wait for a running job (seal_soon). */
 #include "bucketd/core/index/catalog.h"
 
 #include <stdlib.h>

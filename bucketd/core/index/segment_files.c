@@ -1,9 +1,9 @@
 /* Lists the files that a sealed segment has beside its data and its main indexes, and writes those
  * that are snapshots (log/snapshot.h).
  *
- * The job owns the snapshot's bytes. It replaces the file atomically, syncs the directory, and only
- * then prunes older snapshots. After an error of the disk, it keeps the bytes and is retried, until
- * a newer snapshot of its kind makes a large one needless. */
+ * A snapshot's job replaces the file atomically, syncs the directory, and only then prunes older
+ * snapshots. After an error of the disk, it keeps the bytes and is retried, until a newer snapshot
+ * of its kind makes a large one needless. */
 #include "bucketd/core/index/segment_files.h"
 
 #include <inttypes.h>

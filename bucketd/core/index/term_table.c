@@ -151,8 +151,7 @@ struct term_view term_table_at(const struct term_table *table, uint32_t number)
     return (struct term_view){record->term, positions_of(table, record), record->count};
 }
 
-/* A cell has 32 bits of the hash, which `struct table` calls its tag, and a record's number plus
- * 1. */
+/* A cell has a record's number plus 1. */
 static bool find(const struct term_table *table, uint64_t hash, uint64_t term, uint32_t *ret_number)
 {
     const struct table *shard = &table->shards[hash % SHARDS];

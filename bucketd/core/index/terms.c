@@ -10,8 +10,7 @@
 #include "common/name_hash.h"
 #include "common/stream_name.h"
 
-/* A cluster whose id begins with these bytes has terms of only 8 bits, so that tests meet
- * collisions often (term_space_narrow). */
+/* A cluster whose id begins with these bytes has narrow terms (term_space_narrow). */
 #define NARROW_MARK "8bitterm"
 #define NARROW_MASK (0xffULL << 56)
 /* A walk outside the index cache keeps the pages of so many terms in memory. */

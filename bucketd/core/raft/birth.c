@@ -73,8 +73,8 @@ static struct lsn find_committed(const struct raft *raft)
     return end;
 }
 
-/* Returns false if the message must be dropped. Any `rival` but RIVAL_NONE shuts the peer out,
- * until it sends a tick that isn't a rival's. RIVAL_EQUAL means that both logs have grown. */
+/* Any `rival` but RIVAL_NONE shuts the peer out, until it sends a tick that isn't a rival's.
+ * RIVAL_EQUAL means that both logs have grown. */
 bool birth_admit(struct raft *raft, struct peer *peer, const struct msg *msg)
 {
     if (msg->tag == TAG_entries && is_rival(raft, msg->u.entries.birth, msg->u.entries.grown))

@@ -11,11 +11,7 @@
  * Only one CONFIG is uncommitted at a time, and only after an entry of the leader's own term is
  * committed (Raft, 4.1, as corrected by its author). It differs from the last one by one voter, so
  * that their majorities share a voter. The exception is the step from one voter to three, which the
- * leader sends only once it is durable on its own disk (members_sendable_idx).
- *
- * A peer is `old_copy` if its disk has come back with fewer entries than it had, and
- * HEALTH_GIVEN_UP if it asks to leave. Its `match` counts only for the disk `match_disk_id`.
- * `wanted.told` says that the target placement has arrived since this process started. */
+ * leader sends only once it is durable on its own disk (members_sendable_idx). */
 #include "bucketd/core/raft/internal.h"
 
 /* Fewer voters survive no failure, so step 3 never goes below this number. */
@@ -52,7 +48,6 @@ void changes_turn(struct raft *raft, uint64_t now)
         drop_unwanted(raft, now);
 }
 
-/* The leader is *settled* once an entry of its own term is committed. */
 static bool may_change(const struct raft *raft)
 {
     bool settled = raft_is_settled(raft);
@@ -93,8 +88,7 @@ static uint32_t find_ready(struct raft *raft, uint64_t now,
 }
 
 /* Tells whether the peer keeps its log, and has said so after the last moment at which it could be
- * told to go, by an earlier leader or by this one. `echoed` is the last of this replica's
- * heartbeats that the peer has confirmed. */
+ * told to go, by an earlier leader or by this one. */
 static bool stays(const struct raft *raft, const struct peer *peer)
 {
     return is_kept(peer) && peer->term == wal_term(raft->log) && peer->echoed > peer->unwanted_tick;

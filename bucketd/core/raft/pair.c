@@ -43,9 +43,8 @@ void pair_put_writer_first(const struct raft *raft, struct wal_voters *voters)
     voters->list[1] = other;
 }
 
-/* Returns the last entry that the leader may send to this peer. A partner that has lost its log
- * gets none until the CONFIG that takes its vote is durable: after a crash before that, this
- * replica must find it empty again. */
+/* A partner that has lost its log gets no entry until the CONFIG that takes its vote is durable:
+ * after a crash before that, this replica must find it empty again. */
 uint64_t pair_sendable_idx(const struct raft *raft, const struct peer *peer)
 {
     const struct wal *wal = raft->log;

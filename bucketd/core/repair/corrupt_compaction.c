@@ -145,8 +145,6 @@ static enum err end_pass(struct corrupt_compaction *compaction)
         begin_pass(compaction, CORRUPT_LOOKS);
         unreadable_add(&compaction->unreadable, compaction->limit,
                        UINT64_MAX); /* The file may be cut off. */
-        /* unreadable_name fails unless the index has exactly the whole events and those in the
-         * stretches. */
         return compaction->index == NULL
                    ? ERR_OK
                    : unreadable_name(&compaction->unreadable, compaction->index, task->config,
@@ -159,8 +157,7 @@ static enum err end_pass(struct corrupt_compaction *compaction)
                          compaction->index != NULL ? index_new(task->hash_seed, &salt) : NULL);
 }
 
-/* Writes the footer and the index. The new index takes the trims from the old one, because a
- * damaged event may have made some. */
+/* The new index takes the trims from the old one, because a damaged event may have made some. */
 static enum err finish(struct corrupt_compaction *compaction)
 {
     struct rewrite *rewrite = compaction->task.rewrite;
@@ -283,9 +280,8 @@ static size_t whole_len(const struct corrupt_compaction *compaction, struct span
                : 0;
 }
 
-/* Copies a whole record, or empties it. An event that the index lacks was truncated from the log by
- * Raft, and only its bytes are left. It is emptied too, because its append was usually repeated,
- * with the same content. */
+/* An event that the index lacks was truncated from the log by Raft, and only its bytes are left. It
+ * is emptied, because its append was usually repeated, with the same content. */
 static enum err take_record(struct corrupt_compaction *compaction, struct span record,
                             uint64_t offset)
 {

@@ -5,11 +5,8 @@
  *
  *   LEAVE -> RUNS -> for each segment: PLAN [-> EMPTY -> RELEASE] -> NOTE
  *
- * LEAVE waits for the log to seal its newest segment. RUNS takes content out of the sorted runs.
- * PLAN lists a segment's deleted events, EMPTY writes its new file, and RELEASE frees the old one.
- * NOTE records the pass in a file. Planning runs in the core's thread, in short steps. All other
- * work on files runs in one job at a time, paced by `bytes_per_s`. While a job runs, reclaim_turn
- * leaves the pass alone.
+ * Planning runs in the core's thread, in short steps. All other work on files runs in one job at a
+ * time, paced by `bytes_per_s`.
  *
  * Invariants:
  * - A segment's new file takes its place only after the runs and the lookup tables of tags
@@ -18,9 +15,7 @@
  * - A pass is recorded only if no segment has failed. After a failure it still goes through the
  *   other segments, and the next pass plans the whole log.
  *
- * `goal` is what NOTE will record, and `done` what the last pass has. A pass with erasures removes
- * cut entries and settled prepares (`minds_cuts`), and trimmed events that may have tags
- * (`minds_tags`).
+ * `goal` is what NOTE will record, and `done` what the last pass has.
  *
  * A pass without erasures *goes back* before it rewrites a segment: it first empties the settled
  * prepares that lead up to it, from the segment `back_from` to `back_end`. Otherwise a trimmed

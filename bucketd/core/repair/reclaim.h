@@ -3,7 +3,7 @@
  *
  * A pass carries out all deletions that are committed when it begins:
  * 1. The log leaves its newest segment, so that all deleted events are in sealed segments.
- * 2. If the pass has erasures, the sorted runs lose the erased content. No merge runs during a
+ * 2. If the pass has erasures, the sorted runs lose the erased content. No runs are merged during a
  *    pass.
  * 3. The pass plans each segment that may have deleted events (scope.h), and rewrites it if needed
  *    (segment_compaction.h).

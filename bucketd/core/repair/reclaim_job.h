@@ -1,5 +1,5 @@
 /* The part of compaction (reclaim.h) that waits for the disk, and so runs outside the bucket's
- * thread. That thread leaves the `struct reclaim` alone meanwhile. */
+ * thread. That thread leaves the current pass alone meanwhile. */
 #pragma once
 
 #include "bucketd/core/repair/reclaim.h"

@@ -87,7 +87,6 @@ static enum err plan_stream(struct reclaim *reclaim)
     below = min_u64(below, end);
     if (below > from && erased <= from && sample_versions(reclaim, below - from) == ERR_AGAIN)
         return ERR_AGAIN;
-    /* Nobody can delete the events of `$deletions`. */
     if (is_deletions(&cursor->stream.partition_key, name))
         compaction->records += cursor->stream.count;
     if (below > from) {

@@ -1,6 +1,5 @@
 /* Rewrites one sealed segment, in background jobs. The deleted events in `plan` are *emptied* of
- * their content. `minds_cuts` makes settled prepares and truncated entries a reason to rewrite, and
- * `minds_tags` any newly trimmed event.
+ * their content.
  *
  * 1. open_old decides from the footer and the plan: write at once, look first, or leave the file.
  * 2. A look reads the entries until one would lose content, and then begins to write from the
@@ -103,8 +102,6 @@ static enum err damaged_piece(struct segment_compaction *compaction)
     return err;
 }
 
-/* Reads the old file's header and footer, and decides whether the file must be rewritten, or be
- * read to find that out. */
 static enum err open_old(struct segment_compaction *compaction, struct disk *disk)
 {
     const struct wal_scan scan = {0};
@@ -163,8 +160,8 @@ static bool has_new_trims(const struct segment_compaction *compaction,
 }
 
 /* Whether the plan takes half of the clients' events that have content, or half of the file's
- * bytes. An event that stays is thus copied only a few times, however many compactions there are.
- * `records` counts the events that log deletions, which aren't the clients'. */
+ * bytes. An event that stays is thus copied only a few times, however many compactions there
+ * are. */
 static bool is_worthwhile(const struct segment_compaction *compaction, struct disk *disk)
 {
     const struct segment_footer *footer = &compaction->footer;

@@ -270,7 +270,6 @@ static bool leads_to(struct index *index, const struct uuid *id, uint32_t positi
     return false;
 }
 
-/* Tries the id as it is, and with any one byte changed. */
 static bool correct_id(struct index *old, struct uuid *id, uint32_t position)
 {
     for (size_t i = 0; i < sizeof id->bytes; i++) {
@@ -282,8 +281,6 @@ static bool correct_id(struct index *old, struct uuid *id, uint32_t position)
     return false;
 }
 
-/* Recovers the id of the event at `position`. Index files have only hashes of ids, which can
- * confirm a guess. */
 static bool find_id(struct index *old, struct span bytes, uint32_t position, struct uuid *ret_id)
 {
     for (size_t at = ID_AT_MIN; at <= ID_AT_MAX && at + sizeof *ret_id <= bytes.len; at++) {

@@ -139,8 +139,7 @@ static void begin_term(struct split *split)
         split->failure = "its log is corrupt";
 }
 
-/* netd serves a replica only once that has told its plan (stage.c). A request that gets no reply is
- * repeated at `due_ns`. */
+/* netd serves a replica only once that has told its plan (stage.c). */
 static void ask(struct split *split, uint64_t now_ns)
 {
     struct divider *divider = &split->divider;

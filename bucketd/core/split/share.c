@@ -229,7 +229,6 @@ static bool renumber_deletion(struct share *share, struct event_read *event, uin
 
 /* --- transactions over several keys --- */
 
-/* An emptied prepare has lost its keys, so every child gets it. */
 static enum err add_prepare(struct share *share, const struct wal_entry *entry, uint64_t term)
 {
     struct prepare prepare;
@@ -313,9 +312,8 @@ static struct span ages_of_positions(struct span ages)
     return ages;
 }
 
-/* Whether the child gets this change. A group belongs to each child that has one of its key's
- * partitions, and the state of its deliveries to the child with that partition. The lineage, the
- * store's list of restores, lies in one fixed bucket. A split's own records stay in the parent. */
+/* Whether the child gets this change. The lineage, the store's list of restores, lies in one fixed
+ * bucket. A split's own records stay in the parent. */
 static bool takes_change(struct share *share, const struct change *change)
 {
     const struct wal_config *config = share->config;

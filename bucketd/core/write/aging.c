@@ -4,7 +4,7 @@
  * Only monotonic clocks measure an age (timers/ages.h), so no wall clock can make a trim early.
  *
  * 1. Every replica notes when it sees the log committed up to each point, as a mark in the table of
- *    ages (timers/ages.h). A failover therefore loses no time.
+ *    ages. A failover therefore loses no time.
  * 2. The leader now and then writes its table of ages into the log, as a *record*. A restarted
  *    process, a new replica and a restored store go on from the last record. A replica that returns
  *    gets a new one at once, because it may soon lead.

@@ -8,10 +8,7 @@
  * 2. checks_conditions compares the request with the end of the log: guards (expected states of
  *    streams), conditions (queries that must find nothing new), the limit of timers for scheduled
  *    events, acknowledgements for consumer groups, expected versions, and last what a deletion
- *    takes. The first check that fails sends the reply.
- *
- * No check writes to the log. So a refused request leaves no trace, and a check that must wait for
- * the disk is repeated from the start. */
+ *    takes. The first check that fails sends the reply. */
 #include "bucketd/core/write/write.h"
 
 #include <stdlib.h>

@@ -225,7 +225,7 @@ static bool have_erased(struct span earlier, struct span named, uint64_t version
 
 /* --- consumer groups --- */
 
-/* Step 3: acknowledges the deleted events in every group. Returns false if some may be left. */
+/* Step 3. Returns false if some deleted events may still be pending. */
 static bool acknowledge(struct writer *writer, uint32_t partition, const struct deletion *deletion)
 {
     struct decision *decision = &writer->consumers->decision;
@@ -325,8 +325,6 @@ static bool take(struct taking *taking, const struct chain *chain, const struct 
 
 /* --- step 4, for the readers of `$deletions` --- */
 
-/* The JSON's "entry" is the deletion's *receipt*, by which a client asks whether it is carried out.
- * It is the entry's index, with an offset once a split has renumbered the log. */
 void deletes_describe(struct events *events, struct span deletes, struct wal_event *event)
 {
     struct buf *text = &events->append.description;

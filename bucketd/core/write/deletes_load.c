@@ -1,5 +1,5 @@
-/* Loads the deletions that compaction hasn't carried out yet, at a start and after a repair. A
- * *record* is an event of `$deletions`.
+/* Loads the deletions that compaction hasn't carried out yet. A *record* is an event of
+ * `$deletions`.
  *
  * If a record can't be read, events are withheld (deletion/deletions.h) up to a sequence that the
  * evidence decides:
@@ -119,7 +119,6 @@ static uint32_t find_first_hole(const struct events *events)
     return i;
 }
 
-/* Sets `end` and `may_lack_end`. */
 static void find_end(struct load *load)
 {
     struct events *events = load->events;

@@ -91,7 +91,6 @@ enum err duplicates_find(struct events *events, const struct msg_append_req *req
     return req->request_id.len > 0 ? find_earlier_request(events, req, found) : ERR_NOTFOUND;
 }
 
-/* The guard's `length` has the request's hash. */
 enum err duplicates_find_command(struct events *events, const struct rec_guard *guard,
                                  uint64_t *position)
 {

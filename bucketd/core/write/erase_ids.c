@@ -196,8 +196,7 @@ static enum err select_versions(struct selection *selection)
                                                                         : ERR_OK;
 }
 
-/* Erases all versions below `below`. The one outcome tells netd that this leader has understood
- * DELETION_LEADING. */
+/* The one outcome tells netd that this leader has understood DELETION_LEADING. */
 static void select_below(struct append_scratch *scratch, uint64_t below, struct deletion *deletion)
 {
     deletion->erased_below = min_u64(below, deletion->next);
@@ -313,7 +312,7 @@ static enum err list_schedules(struct selection *selection, uint64_t version,
     return ERR_OK;
 }
 
-/* Reads an event. One whose erasure is logged but not carried out counts as erased. */
+/* An event whose erasure is logged but not carried out counts as erased. */
 static enum err look(struct selection *selection, uint64_t version, struct sight *ret_sight)
 {
     struct events *events = selection->events;

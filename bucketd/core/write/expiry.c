@@ -333,8 +333,8 @@ static enum err find_first(struct writer *writer, const struct stream_cursor *cu
 }
 
 /* Step 4. A prepared transaction relies on its locked keys, so they can't be trimmed. The wait
- * queue may drop the trim, so the segment is noted for the next look. Returns ERR_OK if the trim
- * may be written, ERR_HELD if it waits, and ERR_BUSY if the queue is full. */
+ * queue may drop the trim, so the segment is noted for the next look. The results are those of
+ * store_await_turn. */
 static enum err await_turn(struct writer *writer, const struct stream_cursor *cursor,
                            uint64_t first)
 {

@@ -171,7 +171,6 @@ static uint64_t sweep(struct writer *writer, uint64_t now_ns)
     return now_ns;
 }
 
-/* Serves a stream's timer, as a timer_server (write.h). */
 static enum err serve(struct writer *writer, struct pager_wait *wait, struct timer *timer,
                       uint64_t time_ms, uint64_t *bytes)
 {

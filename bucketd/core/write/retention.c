@@ -9,8 +9,6 @@
 
 #include "bucketd/core/events/ack_floor.h"
 
-/* `deletion` has the stream's first version before the request, and its next one. They are equal if
- * it is empty. */
 bool retention_check(struct writer *writer, uint32_t link, const struct msg_append_req *req,
                      const struct rec_deletion_ask *ask, const struct deletion *deletion)
 {

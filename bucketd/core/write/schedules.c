@@ -71,8 +71,6 @@ enum err schedules_resume(struct writer *writer, const struct own_write *write)
     return fire(writer, &events->append.reader.wait, &schedule->base.timer, time_ms, &bytes);
 }
 
-/* Serves a schedule's timer. ERR_OK means that it has fired or was postponed, ERR_AGAIN that it
- * waits for the disk or the log, and ERR_FULL that the disk is full. */
 static enum err fire(struct writer *writer, struct pager_wait *wait, struct timer *timer,
                      uint64_t time_ms, uint64_t *bytes)
 {

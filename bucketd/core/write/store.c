@@ -1,5 +1,4 @@
-/* Writes checked events into the log: those of appends, a participant's writes in a committed
- * transaction, and the bucket's own writes, such as trims by age.
+/* Writes checked events into the log.
  *
  * A write has two phases. store_find_room may refuse it: the log is corrupt, the entry is too
  * large, or the disk is full. It keeps enough space free to settle every open prepare. store_events

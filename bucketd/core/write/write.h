@@ -200,10 +200,11 @@ static inline bool duplicates_are_possible(const struct events *events,
 /* Looks the scratch's events up by their ids. ERR_OK: all are stored, as one entry with the same
  * content, and the scratch now has its versions and positions. ERR_NOTFOUND: none is stored.
  * ERR_EXISTS: an id belongs to something else. ERR_REPEAT: another request has recorded the same
- * command. ERR_AGAIN and ERR_READ: a lookup must wait, or has failed. */
+ * command. ERR_WRONGVER: a duplicate in a chain expects another version. ERR_AGAIN and ERR_READ: a
+ * lookup must wait, or has failed. */
 enum err duplicates_find(struct events *events, const struct msg_append_req *req,
                          struct duplicate *found) MUST_CHECK;
-/* Fails the request after ERR_EXISTS, ERR_REPEAT or ERR_READ. */
+/* Fails the request after ERR_EXISTS, ERR_REPEAT, ERR_WRONGVER or ERR_READ. */
 void duplicates_refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
                        enum err err, const struct duplicate *found);
 
@@ -235,7 +236,8 @@ void deletes_describe(struct events *events, struct span deletes, struct wal_eve
 /* --- deletes_load.c --- */
 /* Tells whether the log has the very deletions that deletions->done calls carried out. */
 bool deletes_fit_done(struct events *events);
-/* Reads the committed deletions that compaction hasn't carried out yet, at a start. */
+/* Reads the committed deletions that compaction hasn't carried out yet, at a start, after a repair,
+ * and again after a failed read. */
 void deletes_load(struct events *events);
 
 /* --- erase_ids.c --- */
