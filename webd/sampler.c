@@ -1,8 +1,8 @@
 /* Samples the node's metrics for the console's charts, every SAMPLE_MS and when a browser asks.
  *
- * Each counter in the supervisor's Prometheus text is compared with its last value, and the growth
- * is added to the history (past.c). When a process has restarted, its counters are taken to begin
- * at 0 again. Restarts and elections become marks. One lock guards the whole sampler. */
+ * Each counter in the supervisor's Prometheus text is compared with its last value. When a process
+ * has restarted, its counters are taken to begin at 0 again. Restarts and elections become marks.
+ * One lock guards the whole sampler. */
 #include "webd/sampler.h"
 
 #include <pthread.h>
@@ -199,7 +199,7 @@ static void note(struct happened *happened, const char *name)
     snprintf(happened->last, sizeof happened->last, "%.*s", (int)strcspn(label, "\""), label);
 }
 
-/* Adds a finished sample to the history, with its marks, which are labels on the charts. */
+/* Adds a finished sample to the history, with its marks. */
 static void keep(struct sampler *sampler, struct sample *sample, uint64_t now_ms)
 {
     struct past *past = &sampler->past;

@@ -1,5 +1,5 @@
 /* The first phase of `sierradb restore`: it chooses the backup that each bucket is restored from,
- * and refuses what can't be restored. It changes no file. choosing_run demands, in this order:
+ * and refuses what can't be restored. choosing_run demands, in this order:
  *
  * 1. All backups are of one cluster. Each bucket takes the most advanced log (choice_is_behind).
  * 2. No two backups have diverged (divergence.h).

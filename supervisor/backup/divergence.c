@@ -97,8 +97,7 @@ static bool check_pair(const struct source *one, const struct source *other)
     return true;
 }
 
-/* Whether this is a complete backup of a single node. `listed` means that the node has a cluster's
- * list of members. */
+/* Whether this is a complete backup of a single node. */
 static bool is_whole_store(const struct source *source)
 {
     return source->meta->node_count == 1 && !source->meta->listed &&

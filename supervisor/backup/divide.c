@@ -95,7 +95,6 @@ static bool write_children(const struct divide *divide, uint32_t first, uint32_t
     const bool written = opened == count && run(divide, children, count);
     for (uint32_t i = 0; i < opened; i++) {
         segments[children[i].config.bucket] = children[i].segments;
-        /* A child with marks of its parent's erasures needs the data format that has them. */
         if (children[i].has_marks)
             meta_raise_format(divide->meta, DATA_FORMAT_RECEIPTS);
         disk_posix_close(children[i].disk);

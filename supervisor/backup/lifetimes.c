@@ -205,8 +205,7 @@ void lifetimes_release(struct lifetimes *lifetimes)
 
 /* --- Reading a log --- */
 
-/* Returns false if the segment is corrupt, which ends the reading. The caller knows that the
- * entries up to kept_idx precede the cut, so these date edges too. */
+/* Returns false if the segment is corrupt, which ends the reading. */
 static bool read_segment(struct reading *reading, struct entries *entries, uint64_t segment)
 {
     while (entries->idx < entries->front.footer.last_idx) {
@@ -252,7 +251,6 @@ static void read_changes(struct reading *reading, const struct wal_entry *entry)
         edge_at(reading->lifetimes, i)->acks = reading->acks;
 }
 
-/* Follows one change of a group (bucketd/core/groups/changes.h). */
 static void read_change(struct reading *reading, const struct change *change)
 {
     struct group_trace *group = &reading->groups[change->group];

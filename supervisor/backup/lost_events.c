@@ -138,8 +138,6 @@ static enum err on_segment(void *ctx, const struct segment_header *header,
 {
     struct survey *survey = ctx;
     struct lost_events *lost = survey->lost;
-    /* `reached` is the position of the last event before the segment. `high` also covers those of
-     * prepares of two-phase commits, and of bounds. */
     const struct wal_stamps stamps = wal_checkpoint_stamps(checkpoint);
     survey->open_gaps += follows_gap;
     lost->high = max_u64(lost->high, stamps.high);
@@ -382,7 +380,7 @@ static void take_trims(struct survey *survey, struct index *index, uint32_t part
     carrier->trims = lost_events_keep(survey->lost, buf_span(&survey->trims));
 }
 
-/* Step 5. An event must also lie below the records that follow it in its partition. */
+/* Step 5. */
 static void pass_limits_back(struct lost_partition *partition)
 {
     for (size_t i = lost_partition_count(partition); i-- > 1;) {

@@ -8,8 +8,7 @@
  * 3. An intact snapshot of the groups, from the end of a segment, ends this: all groups are
  *    destroyed, and created again from it.
  *
- * So after a gap a group never gets ahead of its true state. It may deliver an event twice, but
- * skips none. */
+ * So after a gap a group never gets ahead of its true state. */
 #include "supervisor/backup/lost_groups.h"
 
 #include "bucketd/core/groups/file.h"

@@ -1,5 +1,4 @@
-/* Gives a stream and a version to those lost events of which only the sequence is known. Versions
- * have no gaps, so a stream that skips one has lost that event.
+/* Gives a stream and a version to those lost events of which only the sequence is known.
  *
  * A walk over the log follows each stream's versions. A skipped version must lie at a missing
  * sequence between the stream's events before and after it, and takes the first such sequence that

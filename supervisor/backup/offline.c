@@ -72,8 +72,8 @@ bool offline_open(const char *dir, struct meta **ret_meta, bool *ret_guessed,
     return true;
 }
 
-/* Takes a lock on the file that a node locks. It is a shared one, because the directory may be
- * mounted read-only. The descriptor stays open, so the lock lasts until the process ends. */
+/* The lock is a shared one, because the directory may be mounted read-only. The descriptor stays
+ * open, so the lock lasts until the process ends. */
 static bool lock_out(const char *dir)
 {
     char path[4096];

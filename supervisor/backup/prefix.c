@@ -5,9 +5,7 @@
  *    votes, are left out.
  * 3. The hash chain after the last one must be the expected one, which proves that these are the
  *    log's entries. With PREFIX_INTACT, the copy ends before the first corruption instead.
- * 4. The file is sealed, and renamed into place.
- *
- * The source and the target may be the same directory. */
+ * 4. The file is sealed, and renamed into place. */
 #include "supervisor/backup/prefix.h"
 
 #include "bucketd/core/log/entries.h"

@@ -1,5 +1,4 @@
-/* Writes the first entries of a segment as a sealed segment of their own. The chain proves that
- * they are the log's. */
+/* Writes the first entries of a segment as a sealed segment of their own. */
 #pragma once
 
 #include "bucketd/core/log/decode.h"

@@ -11,7 +11,7 @@
  *
  * The lost events once had positions below their limits, so this order, earliest deadline first,
  * always finds positions for them. At the end, each partition must have all its sequences. NOOP
- * entries make up for lost ones, so that no entry gets a lower idx than it had. */
+ * entries make up for lost ones. */
 #include "supervisor/backup/refill.h"
 
 #include <inttypes.h>
@@ -135,7 +135,6 @@ static enum err finish(struct refill *refill)
     return err;
 }
 
-/* Replaces the groups by the snapshot of this segment, if that is intact. */
 static enum err restore_groups(struct refill *refill, uint64_t segment,
                                const struct checkpoint *checkpoint)
 {

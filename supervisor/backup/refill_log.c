@@ -450,7 +450,6 @@ static bool follow_trims(struct refill_log *log, struct event_view *event)
     return true;
 }
 
-/* Appends the record. Its metadata and payload stay as they are stored. */
 static void encode(struct refill_log *log, const struct event_read *event)
 {
     const struct event_view *view = &event->view;

@@ -1,7 +1,7 @@
-/* The new log that refill.c writes for `restore --accept-loss`. It takes entries in their order,
- * and adapts each to those before it: the trims of its events, the changes of groups, and the
- * settlements of prepares. Each function returns ERR_INVALID for an entry that can't follow, or an
- * error of the disk. */
+/* The log that refill.c writes for `restore --accept-loss`, and that reconcile.c appends to. It
+ * takes entries in their order, and adapts each to those before it: the trims of its events, the
+ * changes of groups, and the settlements of prepares. Each function returns ERR_INVALID for an
+ * entry that can't follow, or an error of the disk. */
 #pragma once
 
 #include "bucketd/core/log/deletion.h"

@@ -75,8 +75,7 @@ static enum err walk_segment(struct walk *walk)
                                   pass.state.next_seq, front.checkpoint.last_idx != walk->last_idx);
     walk->last_idx = front.checkpoint.last_idx;
     walk->live.len = walk->corrupt.len = 0;
-    /* The pass doesn't check single events or the hash chain. In a `complete` segment, a bad end
-     * counts as corruption (WAL_ROT) instead of a torn write. */
+    /* A `complete` segment's bad end counts as corruption (WAL_ROT) instead of a torn write. */
     pass.deep = false;
     pass.complete = front.sealed || walk->segment + 1 < remnants->segments;
     if (err == ERR_OK)
@@ -182,8 +181,7 @@ static enum err visit_stray(struct walk *walk, struct span bytes, uint64_t offse
         wal_record_read(bytes, &(struct wal_point){0}, &record) != NULL ||
         record.kind == RECORD_VOTE || record.kind == RECORD_CUT)
         return ERR_OK;
-    /* The idx 0 tells the visitor that this is a stray. Raft's votes and truncations, which are
-     * skipped above, are records but no entries. */
+    /* Raft's votes and truncations, which are skipped above, are records but no entries. */
     record.entry.idx = record.entry.chain = 0;
     const struct wal_entry entry = {.segment = walk->segment,
                                     .offset = offset,

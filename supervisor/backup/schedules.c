@@ -1,6 +1,5 @@
 /* Rebuilds the table of timers as a start does: it loads the newest intact snapshot, and replays
- * the segments after it. Then it counts the waiting schedules, those that are due by this machine's
- * clock, and the streams with MAXAGE, of which it keeps the few with the shortest ages. */
+ * the segments after it. This machine's clock decides which schedules are due. */
 #include "supervisor/backup/schedules.h"
 
 #include <time.h>

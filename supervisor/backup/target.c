@@ -7,9 +7,8 @@
  * 3. target_publish renames `buckets` into place, and then meta.json, and syncs each rename.
  *
  * Without meta.json the directory isn't a node's yet. If DIR/restoring exists then, the next
- * restore knows `buckets` for the remains of an interrupted one, and removes it. It keeps only that
- * restore's download of an archive. Once meta.json is there, every restore refuses the
- * directory. */
+ * restore knows `buckets` for the remains of an interrupted one, and removes it. Once meta.json is
+ * there, every restore refuses the directory. */
 #include "supervisor/backup/target.h"
 
 #include <dirent.h>
@@ -55,7 +54,7 @@ bool target_take(const char *dir, const char *part)
     if (!tree_make(dir))
         return false;
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) != 0) { /* The lock ends with the process. */
+    if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) != 0) {
         fprintf(stderr, "sierradb: %s: %s\n", dir,
                 errno == EWOULDBLOCK ? "another restore works on it" : strerror(errno));
         return false;

@@ -201,7 +201,7 @@ static void give_up(struct deletion_log *log, uint32_t partition, struct span wh
     tell(log, &text, why);
 }
 
-/* Reports a gap in the list on stderr, and releases the text. */
+/* Releases the text. */
 static void tell(struct deletion_log *log, struct buf *text, struct span why)
 {
     buf_printf(text, ": ");

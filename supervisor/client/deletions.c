@@ -102,7 +102,7 @@ static bool ask_replicas(struct table *table)
     return ok;
 }
 
-/* Lists the deletions. Returns false if some are missing, as stderr then says. */
+/* Returns false if some deletions are missing, as stderr then says. */
 static bool list(struct table *table, const char *pattern)
 {
     struct deletion_log log;

@@ -1,6 +1,5 @@
-/* Runs `sierradb events`, which lists the event types with their counts, sizes and latest times.
- * ENAMES may name a type on several pages, so all pages are collected and added up first. The most
- * frequent type is printed first. */
+/* Runs `sierradb events`. ENAMES may name a type on several pages, so all pages are collected and
+ * added up first. The most frequent type is printed first. */
 #include "supervisor/client/events.h"
 
 #include <stdio.h>

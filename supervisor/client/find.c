@@ -87,8 +87,6 @@ static bool find_id(struct search *search, const char *text)
     return true;
 }
 
-/* Prints a hint if the text is a stream's name, which it is only if ESVER replies with a
- * version. */
 static void tell_of_stream(struct search *search, const char *text)
 {
     struct resp_client *client = &search->connection.client;
@@ -114,8 +112,7 @@ static void tell_of_stream(struct search *search, const char *text)
     buf_release(&command);
 }
 
-/* Prints a hint if the text is a tag. For a hint, one page is enough. An error means that the text
- * can't be a tag. */
+/* One page is enough for a hint. An error means that the text can't be a tag. */
 static void tell_of_tag(struct search *search, const char *text)
 {
     const struct span words[] = {span_str("ESTREAMS"), span_str("0"),     span_str("TAGS"),

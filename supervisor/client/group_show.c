@@ -1,7 +1,6 @@
-/* Runs `sierradb groups show`, which lists a group's settings, its consumers, and its pending
- * events: held by a consumer, delayed, or parked. It asks INFO, XINFO and XPENDING, and prints
- * tables or one JSON object. Each list shows its first rows_max rows, and counts the rest. The
- * settings come from INFO, because XGROUP CONFIG needs permission to write. */
+/* Runs `sierradb groups show`. It asks INFO, XINFO and XPENDING, and prints tables or one JSON
+ * object. Each list shows its first rows_max rows, and counts the rest. The settings come from
+ * INFO, because XGROUP CONFIG needs permission to write. */
 #include "supervisor/client/group_show.h"
 
 #include <stdio.h>

@@ -1,6 +1,5 @@
-/* Asks a node about one consumer group. Redis's several errors for a missing group become one
- * message. XPENDING lists the parked events, the dead letters, under the pseudo-consumer
- * GROUP_PARKED. */
+/* Asks a node about one consumer group. XPENDING lists the parked events, the dead letters, under
+ * the pseudo-consumer GROUP_PARKED. */
 #include "supervisor/client/group_target.h"
 
 #include <stdio.h>

@@ -262,7 +262,6 @@ int groups_skip_run(const struct options *options)
     return release_parked(options, true);
 }
 
-/* XACK and XNACK would also take an event away from a worker, so only listed ids are sent. */
 static int release_parked(const struct options *options, bool skips)
 {
     struct group_target target;

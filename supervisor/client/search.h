@@ -1,4 +1,4 @@
-/* The part that `find`, `streams` and `events` share: a command that is sent page by page, the
+/* The part that the commands of this directory share: a command that is sent page by page, the
  * options that narrow it, and a line on the terminal that shows its progress. */
 #pragma once
 

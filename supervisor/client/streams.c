@@ -174,7 +174,6 @@ static int compare_pointed(const void *a, const void *b)
     return strverscmp((const char *)left->ptr, (const char *)right->ptr);
 }
 
-/* Prints those of the first `count` names that still have events. */
 static bool print_names(struct streams *streams, size_t count)
 {
     struct span *const *names = (struct span *const *)streams->names.ptr;

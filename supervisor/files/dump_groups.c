@@ -1,6 +1,6 @@
 /* Prints one change on each line, also those of the bucket's own records, and a snapshot's timers.
  * Groups and consumers appear by their numbers, because the changes that name them may be in an
- * earlier segment. A change that can't be read ends the list with DAMAGED. */
+ * earlier segment. */
 #include "supervisor/files/dump_groups.h"
 
 #include <stdio.h>

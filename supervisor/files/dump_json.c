@@ -55,8 +55,7 @@ static json_t *tags_of(struct span tags)
     return list;
 }
 
-/* Converts a value to JSON. Returns NULL if it is to be left out. A vote is a node's index plus 1,
- * or 0 for none. */
+/* Returns NULL if the value is to be left out. */
 static json_t *json_of(struct dump_value value)
 {
     char uuid[UUID_TEXT_LEN];
@@ -165,8 +164,6 @@ static int print_groups_file(struct span bytes)
     return print_changes(parts.changes) ? 0 : 1;
 }
 
-/* A pending event's holder is a consumer from HOLDER_FIRST on. Lower values mean that it is
- * parked as a dead letter, or waits for a delivery. */
 static const char *change_name(const struct change *change)
 {
     switch (change->kind) {

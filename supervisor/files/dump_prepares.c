@@ -106,7 +106,7 @@ int dump_holds_file(const struct dump *dump, struct span bytes)
     return 0;
 }
 
-/* Prints one event. Text has what all events of a transaction share on the entry's line instead. */
+/* The text form has what all events of a transaction share on the entry's line instead. */
 static void dump_event(const struct dump *dump, const struct entry_head *head, uint32_t offset,
                        const struct event_view *event)
 {

@@ -1,5 +1,5 @@
-/* Checks the files of sorted runs. A running node may rewrite or remove one meanwhile, so a failed
- * check is repeated, and a missing file is no problem. */
+/* Checks the files of sorted runs. A running node may rewrite one meanwhile, so a failed check is
+ * repeated. */
 #include "supervisor/files/run_files.h"
 
 #include <inttypes.h>

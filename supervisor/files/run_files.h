@@ -1,5 +1,4 @@
-/* Checks and prints the files of sorted runs, for `sierradb verify` and `sierradb dump`. A run is a
- * copy of sealed segments in which each stream's events lie together. */
+/* Checks and prints the files of sorted runs, for `sierradb verify` and `sierradb dump`. */
 #pragma once
 
 #include "bucketd/core/env.h"

@@ -26,7 +26,6 @@ static void print_header(const struct table_file *file, bool json);
 static void print_entry(const struct table_id *id, const struct table_entry *entry, bool json);
 static void print_object(json_t *object);
 
-/* An entry has its 48-bit hash in two fields. */
 static uint64_t hash_of(const struct table_entry *entry)
 {
     return (uint64_t)entry->hash << 16 | entry->more;

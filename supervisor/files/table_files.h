@@ -1,5 +1,4 @@
-/* Checks and prints the files of lookup tables, for `sierradb verify` and `sierradb dump`. A table
- * maps hashes of event ids or tags to offsets, across several segments. */
+/* Checks and prints the files of lookup tables, for `sierradb verify` and `sierradb dump`. */
 #pragma once
 
 #include "bucketd/core/env.h"

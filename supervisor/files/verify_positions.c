@@ -8,8 +8,7 @@
  *    exempt: a split's copy begins a term at each restart, also between a bound and lower events
  *    that one leader of the divided bucket wrote.
  *
- * The bound POSITION_OLD_END marks a term whose events are inherited. `floor` is the highest
- * position or bound when the present term began, or 0 in such a term. */
+ * The bound POSITION_OLD_END marks a term whose events are inherited. */
 #include "supervisor/files/verify_positions.h"
 
 void verify_positions_on_entry(struct verify_positions *positions, uint64_t term, uint64_t bound)

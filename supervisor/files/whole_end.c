@@ -1,5 +1,4 @@
-/* A write that is on its way to the disk looks like a corrupt one, but not for long. So a scan that
- * ends in a torn batch is repeated after WRITE_S. */
+/* Tells corruption from a write in progress, which looks the same, but not for long. */
 #include "supervisor/files/whole_end.h"
 
 #include <unistd.h>

@@ -5,9 +5,7 @@
  * - A small store has as many threads for reads as one with the default number of buckets, unless
  *   the operator has set their number, or the limit of open files is too low for them.
  * - Caches whose size the operator hasn't set shrink in proportion on a small machine, and grow on
- *   a large one. The block cache's size before that growth is its assured size.
- * - While the node runs, the block cache may exceed its assured size only as far as the machine
- *   keeps a reserve of available memory. */
+ *   a large one. The block cache's size before that growth is its assured size. */
 #include "supervisor/node/allowance.h"
 
 #include "common/config_keys.h"

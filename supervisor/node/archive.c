@@ -3,11 +3,7 @@
  * metrics, and the archive's part of the node's note (note.c).
  *
  * The lag follows from the buckets' own counters, so it also grows while archived is down. So does
- * the age of the *recovery point*, the latest moment that the archive can restore, which is worked
- * out from netd's reports.
- *
- * A child's archived_ms is a time by which the archive had all that was committed, and erasing_ms
- * is since when an erasure has waited for the archive; 0 means none. */
+ * the age of the recovery point, which is worked out from netd's reports. */
 #include "common/clock.h"
 #include "proto/roster_records.h"
 #include "supervisor/node/first_start.h"
@@ -173,9 +169,9 @@ void archive_on_stats(struct node *node, struct node_child *child)
     child->gone_idx = max_u64(child->gone_idx, shipped.erased_idx);
 }
 
-/* Packs a leader's point. Its idx is 0 unless the bucket has answered this round of questions, and
- * has confirmed a commit index in a log that has begun. `rewrites` changes whenever compaction may
- * have rewritten segments, and so also with each restart. */
+/* The point's idx is also 0 until the bucket has confirmed a commit index in a log that has begun.
+ * `rewrites` changes whenever compaction may have rewritten segments, and so also with each
+ * restart. */
 void archive_pack_point(const struct node *node, unsigned number, uint64_t req_id, struct buf *out)
 {
     const struct node_child *child = &node->children[number];

@@ -207,8 +207,7 @@ void grow_tell_format(const struct node_child *child)
                                &(struct msg_format_raised){.format = child->node->meta->format});
 }
 
-/* Saves all changes of meta.json in one write, and retries later if that fails. netd waits for the
- * format before it lets through what older programs can't read. */
+/* netd waits for the saved format before it lets through what older programs can't read. */
 static void save_meta(struct node *node, uint64_t now_ms)
 {
     struct buf error = {0};

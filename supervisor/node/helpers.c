@@ -151,8 +151,8 @@ static struct opener_paths files_of_web(const struct config *config)
     return opener_paths_of(config, false);
 }
 
-/* Retries the port with a backoff. The previous node's console may hold it for a moment. Later
- * tries are rare, so that another program that owns the port finds it free when it restarts. */
+/* The previous node's console may hold the port for a moment. Later tries are rare, so that another
+ * program that owns the port finds it free when it restarts. */
 static void try_to_listen(uv_timer_t *timer)
 {
     struct helper *helper = timer->data;

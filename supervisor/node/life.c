@@ -1,8 +1,7 @@
 /* Stops or reloads a node, in the supervisor. A stop first gives archived half of
  * supervisor.stop_timeout_ms to complete the archive (stop_due_ms). Then the processes and the
- * helpers (archived, webd) stop, and the supervisor exits. life_turn advances this in each
- * iteration of the event loop. A repeated life_stop kills the processes, and a stop during a reload
- * cancels the new start.
+ * helpers (archived, webd) stop, and the supervisor exits. A stop during a reload cancels the new
+ * start.
  *
  * A restart or a reload (launch.h) waits for nothing: it kills the processes, which is as safe as
  * any crash, and executes a program in the same process. */

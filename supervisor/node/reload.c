@@ -1,8 +1,8 @@
 /* Carries out an operator's request for a reload, which comes as SIGUSR2 or from `sierradb reload`.
  *
  * A reload kills the node's processes, so it begins only after a *trial*: the installed program
- * runs with the node's own arguments and --check-config, which every version knows. RELOAD_DIR and
- * RELOAD_PORTS in its environment ask newer versions for the checks of supervisor/check_reload.c.
+ * runs with the node's own arguments and --check-config, which every version knows. The variables
+ * of launch.h in its environment ask newer versions for the checks of supervisor/check_reload.c.
  * The node serves meanwhile. If the trial fails, the node goes on as it was, and shows the reason
  * until the next request.
  *

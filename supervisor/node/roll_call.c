@@ -1,7 +1,6 @@
 /* The netd that is started for a roll call writes its result into a file in memory. `sierradb
  * archive restore` polls with an id. The node runs one roll call at a time, and keeps its result
- * until one with another id begins. A first start that might begin a second store makes a roll
- * call, too. */
+ * until one with another id begins. */
 #include "supervisor/node/roll_call.h"
 
 #include <stdlib.h>
@@ -12,7 +11,7 @@
 
 struct roll_call {
     uint64_t id;
-    int result_fd; /* a file in memory, to which netd writes; -1: netd has ended */
+    int result_fd; /* -1: netd has ended */
     struct buf presences;
 };
 
@@ -36,7 +35,7 @@ bool roll_call_poll(struct node *node, const struct msg_reload_req *request,
     return true;
 }
 
-/* Starts the roll call's netd. A failure leaves no presences, which the command notices. */
+/* A failure leaves no presences, which the command notices. */
 static void start(struct node *node, const struct msg_reload_req *request)
 {
     struct roll_call *call = node->roll_call;

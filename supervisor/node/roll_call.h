@@ -1,7 +1,8 @@
 /* A *roll call* asks who runs at the addresses of a store's members, so that an empty node doesn't
  * start a second store beside a running one. `sierradb archive restore` requests one before it
- * replaces a store. A netd is started for that alone (netd/peers/roll_call.h), because only netd
- * gets the cluster's secret and talks to the network. */
+ * replaces a store, and so may a first start. A netd is started for that alone
+ * (netd/peers/roll_call.h), because only netd gets the cluster's secret and talks to the
+ * network. */
 #pragma once
 
 #include "supervisor/node/internal.h"

@@ -33,7 +33,6 @@ static int make_file(size_t len)
     return -1;
 }
 
-/* Opens the file again, read-only. */
 static int open_readable(int fd)
 {
     char path[64];

@@ -1,7 +1,6 @@
-/* The "shelves" are the shared memory in which each bucket's process keeps its read cache for netd
- * (proto/shelf.h). The supervisor makes them, and passes them to its children: a bucket's process
- * can write to its own, and netd can only read. They outlive both. The supervisor also decides how
- * much of them may be used. */
+/* The supervisor makes the shelves (proto/shelf.h), and passes them to its children: a bucket's
+ * process can write to its own, and netd can only read. They outlive both. The supervisor also
+ * decides how much of them may be used. */
 #pragma once
 
 #include "common/buf.h"

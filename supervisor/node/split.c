@@ -313,9 +313,8 @@ static unsigned count_own(const struct node *node)
     return split_own_children(&node->meta->split.plan, node->meta->node_index, children);
 }
 
-/* Checks that the node can do its part, and records DIR/next in meta.json. The switch renames
- * DIR/buckets, which fails if that is a mount point, and would leave the parents' files behind if
- * it is a link. */
+/* The switch renames DIR/buckets, which fails if that is a mount point, and would leave the
+ * parents' files behind if it is a link. */
 static void record_next(struct node *node)
 {
     static const char *const names[] = {SPLIT_DIR_NEXT, SPLIT_DIR_PREVIOUS};

@@ -1,7 +1,6 @@
-/* The supervisor's decisions about a split, in which *parent* buckets are replaced by more
- * *children*. The functions are pure; split.c and swap.c act on their results. The children's
- * staged replicas are built in DIR/next, and the *swap* after the switch moves the parents to
- * DIR/previous.
+/* The supervisor's decisions about a split (proto/split.h). The functions are pure; split.c and
+ * swap.c act on their results. The children's staged replicas are built in DIR/next, and the *swap*
+ * after the switch moves the parents to DIR/previous.
  *
  * meta.json records DIR/next and DIR/previous before either is created, and forgets it only after
  * it is durably gone. So the file alone says what each directory holds, and the node never deletes

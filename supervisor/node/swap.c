@@ -1,18 +1,17 @@
-/* The first start after a switch moves the parents from DIR/buckets to DIR/previous/GENERATION, and
- * the children from DIR/next/buckets to DIR/buckets.
+/* The first start after a switch renames the directories, by the steps of enum swap_step.
  *
  * GENERATION is the id that the store has had since the switch, so each split retires its parents
  * to a new name. swap_complete looks which directories exist, takes the first of these steps that
  * applies (swap_next_step), and looks again, so it resumes after a crash:
  *
- * 1. MAKE_BUCKETS, if neither the retired directory nor DIR/buckets exists: a node without parents
- *    gets an empty directory to retire, since only the retired one shows that step 2 is over.
+ * 1. MAKE_BUCKETS, if neither the retired directory nor DIR/buckets exists: only the retired one
+ *    shows that step 2 is over.
  * 2. RETIRE, if the retired directory doesn't exist. Until it does, DIR/buckets holds no children.
  * 3. PROMOTE, if DIR/next/buckets exists and was built for this generation.
  *
- * Each step is one atomic mkdir or rename that makes its own condition false, so the loop ends. The
- * directories whose entries a step may have changed are synced before each look, so a step never
- * builds on a change that a power failure could undo, even if an earlier process made it.
+ * Each step makes its own condition false, so the loop ends. The directories whose entries a step
+ * may have changed are synced before each look, so a step never builds on a change that a power
+ * failure could undo, even if an earlier process made it.
  *
  * meta_end_swap clears `is_swapping` in memory, and the node saves meta.json later. After a crash
  * before that, the next start finds no step left to take. */

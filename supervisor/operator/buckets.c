@@ -1,5 +1,4 @@
-/* `sierradb cluster buckets` asks for a plan, and then polls the cluster's status until the new
- * buckets serve or the plan is cancelled.
+/* `sierradb cluster buckets` asks for a plan, and then polls the cluster's status.
  *
  * The node reloads at the switch, so the command dials again whenever it gets no answer. The node
  * may still report an earlier plan for a moment, so only a plan with a higher number than the one

@@ -1,7 +1,6 @@
-/* The payload of a line with `fields` holds them as a RESP array of names and values. Without a
- * field `event_name`, the line stays a plain entry of a Redis stream (FIELDS_OWN). With one, the
- * fields must be among event_name, payload, metadata, timestamp and tags, each once and valid, or
- * the line is refused. Tags may be given in the fields or on the line, but not in both. */
+/* If a line has a field `event_name`, its fields must be among event_name, payload, metadata,
+ * timestamp and tags, each once and valid, or the line is refused. Tags may be given in the fields
+ * or on the line, but not in both. */
 #include "supervisor/operator/event_fields.h"
 
 #include "common/event_tags.h"

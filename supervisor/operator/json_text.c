@@ -1,5 +1,4 @@
-/* The scanner of JSON is a recursive descent of at most DEPTH_MAX levels. After a failure it tells
- * the column, and what it expected there. */
+/* The scanner of JSON is a recursive descent of at most DEPTH_MAX levels. */
 #include "supervisor/operator/json_text.h"
 
 #include <stdlib.h>

@@ -1,6 +1,4 @@
-/* Tracks where the imported lines of each partition end, and where the store ended. If the store
- * has gone on further, a placeholder is only looked up, and counts as left out unless an earlier
- * run has stored it. */
+/* Tracks where the imported lines of each partition end, and where the store ended. */
 #include "supervisor/operator/placeholders.h"
 
 #include <stdlib.h>
@@ -75,8 +73,7 @@ bool placeholders_need_end(const struct placeholders *placeholders, uint32_t par
     return !placeholders->partitions[partition].is_asked;
 }
 
-/* Takes the reply to EPSEQ, the partition's last sequence. After an error, no line counts as being
- * at the end. */
+/* No line counts as being at the end if EPSEQ has failed. */
 void placeholders_on_end(struct placeholders *placeholders, uint32_t partition, struct span reply)
 {
     struct partition_ends *ends = &placeholders->partitions[partition];

@@ -1,6 +1,5 @@
-/* An import tracks the streams whose last line is a schedule, and those whose last retention
- * setting is in force. A later event in its stream ends a schedule's wait. Retention settings
- * appear in an export as records of `$deletions`, the deletion log. */
+/* An imported schedule waits until its stream has a later event. Retention settings appear in an
+ * export as records of `$deletions`, the deletion log. */
 #include "supervisor/operator/schedules.h"
 
 #include <jansson.h>

@@ -1,10 +1,6 @@
-/* If all arguments of `sierradb tail` are plain names, the selection is a list of streams. A
- * pattern, a key such as $ce-order, --all, --after or --since makes it a filter over all events
- * instead (`of_all`), which is packed as the arguments MATCH, EVENT and TAGS for the server.
- * Combinations that can't be followed are refused, and those that probably match nothing get a
- * warning.
- *
- * The category `order` has the streams whose names start with `order-` or `order:`. */
+/* Makes the selection of `sierradb tail`. A pattern, a key such as $ce-order, --all, --after or
+ * --since makes it a filter over all events. Combinations that can't be followed are refused, and
+ * those that probably match nothing get a warning. */
 #include "supervisor/operator/selection.h"
 
 #include <stdio.h>

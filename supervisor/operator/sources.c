@@ -1,7 +1,5 @@
-/* Keeps the checkpoints of `sierradb tail`. Each source has `next`, the version, sequence or
- * position from which events are still to be printed, and `end`, where it ended when the command
- * began. A new subscription starts FROM the checkpoints, and sources_move tells an event that was
- * printed already. `unfinished` counts the sources whose `next` is before their `end`. */
+/* Keeps the checkpoints of `sierradb tail`. A new subscription starts FROM them, and sources_move
+ * tells an event that was printed already. */
 #include "supervisor/operator/sources.h"
 
 #include <stdio.h>

@@ -35,7 +35,6 @@ json_t *split_json(const struct msg_cluster_reply *cluster)
     return json;
 }
 
-/* Lists the nodes that get new buckets, with the count and the disk space of those. */
 static json_t *nodes_json(const struct msg_split_plan *plan)
 {
     uint32_t counts[NODE_COUNT_MAX] = {0};

@@ -1,6 +1,5 @@
 /* `sierradb cluster status --wait` is over when the cluster is *settled*: it reports no problem,
- * and no replica is moving. It goes on for up to LINGER_MS_MAX while leaders are about to move.
- * --timeout needs a unit, except for 0. */
+ * and no replica is moving. */
 #include "supervisor/operator/status_wait.h"
 
 #include <stdio.h>

@@ -307,8 +307,7 @@ static void print_effects(const struct verify *verify)
     }
 }
 
-/* Returns what the bucket will do when a node starts on these files. A problem is `harmless` if a
- * start repairs it, and a log `foreign` if it is another bucket's or node's. */
+/* Returns what the bucket will do when a node starts on these files. */
 static const char *effect_of(const struct verify_bucket *bucket)
 {
     if (bucket->problems == 0)
