@@ -78,22 +78,30 @@ static int serve_task(struct program *program, const struct msg_archive_task *ta
 /* A missing directory may be on a disk that isn't mounted, and a new one in its place would confirm
  * uploads and erasures that the true archive lacks. So only the path's last part is made, and only
  * until this node has seen it. */
+static void find_directory(const struct config *config, struct access *access)
+{
+    if (!cache_read_url(config, &access->device))
+        (void)mkdir(config->archive.url, 0700);
+    const uint64_t device = directory_device(access);
+    if (device != 0 && device != access->device) {
+        cache_write_url(config, device);
+        access->device = device;
+    }
+}
+
 static int serve_node(struct program *program, const struct msg_split_plan *plan)
 {
     const struct config *config = &program->config;
     const struct layout_path buckets = layout_path(config->dir, "buckets");
     const struct layout_path cache = layout_path(config->dir, CACHE_DIR);
     priority_low_thread(); /* and all that it starts */
-    const bool is_new = plan == NULL && !cache_has_url(config);
-    if (is_new && !archive_url_is_s3(config->archive.url))
-        (void)mkdir(config->archive.url, 0700);
-    const uint64_t stamp = daemon_stamp(config);
     if (plan != NULL || access(layout_path(config->dir, "meta.json").text, F_OK) == 0) {
         (void)mkdir(buckets.text, 0700);
         (void)mkdir(cache.text, 0700);
     }
-    if (is_new && stamp != 0)
-        cache_write_url(config);
+    if (plan == NULL && !archive_url_is_s3(config->archive.url))
+        find_directory(config, &program->access);
+    const uint64_t stamp = daemon_stamp(config);
     sandbox_enter_archived(config, buckets.text, cache.text, &program->log);
     return daemon_run(&program->access, &program->args.cluster_id, stamp, plan, &program->log);
 }
@@ -103,6 +111,7 @@ static int serve_children(struct program *program, const struct msg_split_plan *
 {
     struct config *config = &program->config;
     ASSERT(split_plan_is_valid(plan));
+    (void)cache_read_url(config, &program->access.device);
     config->bucket.count = (uint32_t)plan->children;
     config_enter_folder(config, SPLIT_DIR_NEXT);
     (void)snprintf(program->log.proc, sizeof program->log.proc, "staged-archived");

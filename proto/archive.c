@@ -24,6 +24,8 @@ const char *archive_wait_text(uint64_t waits)
         return "the archive has objects of another history";
     case ARCHIVE_WAIT_LEADER:
         return "no node ships this bucket";
+    case ARCHIVE_WAIT_SHARED:
+        return "the nodes use different storages or keys; see `sierradb cluster status`";
     default:
         return "the archive hasn't been checked since the last replica was compacted";
     }
@@ -125,6 +127,22 @@ bool archive_find_bucket(const struct msg_cluster_reply *cluster, uint64_t bucke
     return is_found;
 }
 
+/* A leader confirms erasures only for its own storage. Any node that sees another one counts, even
+ * if it leads nothing now, because either storage may have objects from an earlier term. */
+struct rec_shipped_bucket archive_erasures_of(const struct msg_cluster_reply *cluster,
+                                              uint64_t bucket)
+{
+    struct rec_report_node node;
+    for (struct span nodes = cluster->nodes; rec_next_report_node(&nodes, &node) == ERR_OK;) {
+        if (node.alive && archive_checks_of(gossip_note_of(node.note).checks).is_split)
+            return (struct rec_shipped_bucket){.waits = ARCHIVE_WAIT_SHARED};
+    }
+    struct rec_shipped_bucket shipped = {.erased_idx = archive_is_on(cluster) ? 0 : UINT64_MAX,
+                                         .waits = ARCHIVE_WAIT_LEADER};
+    (void)archive_find_bucket(cluster, bucket, &shipped);
+    return shipped;
+}
+
 bool archive_find_peer(const struct msg_cluster_reply *cluster, struct rec_report_node *ret_peer)
 {
     struct rec_report_node node;
@@ -208,8 +226,6 @@ bool inherited_wait_for_archive(const struct msg_cluster_reply *cluster, uint64_
 {
     uint64_t wanted[BUCKET_COUNT_MAX] = {0};
     struct rec_report_replica replica;
-    if (!archive_is_on(cluster))
-        return false;
     for (struct span list = cluster->replicas;
          rec_next_report_replica(&list, &replica) == ERR_OK && replica.bucket < BUCKET_COUNT_MAX;) {
         uint64_t *idx = &wanted[replica.bucket];
@@ -217,9 +233,9 @@ bool inherited_wait_for_archive(const struct msg_cluster_reply *cluster, uint64_
             *idx = replica.heritage_idx;
     }
     for (uint64_t bucket = 0; bucket < BUCKET_COUNT_MAX; bucket++) {
-        struct rec_shipped_bucket shipped = {.waits = ARCHIVE_WAIT_LEADER};
-        if (wanted[bucket] != 0)
-            (void)archive_find_bucket(cluster, bucket, &shipped);
+        if (wanted[bucket] == 0)
+            continue;
+        const struct rec_shipped_bucket shipped = archive_erasures_of(cluster, bucket);
         if (shipped.erased_idx < wanted[bucket]) {
             *ret_waits = shipped.waits;
             return true;

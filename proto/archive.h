@@ -28,6 +28,7 @@ enum archive_wait {
     ARCHIVE_WAIT_DIVERGED,
     ARCHIVE_WAIT_LEADER, /* no node ships the bucket */
     ARCHIVE_WAIT_EXPIRY, /* the storage lists old versions that may have the content */
+    ARCHIVE_WAIT_SHARED, /* a node can't read another's objects */
 };
 
 /* Why a stopping node can't expect a final cut. Nodes exchange these, too. */
@@ -87,6 +88,10 @@ bool archive_is_on(const struct msg_cluster_reply *cluster);
  * no live node reports on the bucket. */
 bool archive_find_bucket(const struct msg_cluster_reply *cluster, uint64_t bucket,
                          struct rec_shipped_bucket *ret_bucket);
+/* Returns a bucket's upload state, whose `erased_idx` and `waits` say how far its erasures have
+ * left the archive. Without an archive, `erased_idx` is UINT64_MAX. */
+struct rec_shipped_bucket archive_erasures_of(const struct msg_cluster_reply *cluster,
+                                              uint64_t bucket);
 /* Finds the next live node after cluster->node that offers a *sample*: the name of an object that
  * it has uploaded. Each leader reads back the next one's sample, in a ring, so one of them notices
  * if their archives differ. Returns false if no other node has a sample. */

@@ -5,6 +5,7 @@
 #include "archived/ship/cache.h"
 
 #include <fcntl.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -80,23 +81,30 @@ void cache_write(const struct config *config, uint64_t generation, const struct 
     close(fd);
 }
 
-bool cache_has_url(const struct config *config)
+bool cache_read_url(const struct config *config, uint64_t *ret_device)
 {
-    struct layout_path url;
+    char text[sizeof(struct layout_path) + 32] = "";
+    const size_t len = strlen(config->archive.url);
     const int fd =
         open(layout_path(config->dir, CACHE_DIR "/" URL_NAME).text, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return false;
-    const ssize_t len = read(fd, url.text, sizeof url.text);
+    (void)!read(fd, text, sizeof text - 1);
     close(fd);
-    return len > 0 && span_equal(span_of(url.text, (size_t)len), span_str(config->archive.url));
+    if (strncmp(text, config->archive.url, len) != 0 || (text[len] != '\n' && text[len] != '\0'))
+        return false;
+    *ret_device = strtoull(text + len, NULL, 10);
+    return true;
 }
 
-void cache_write_url(const struct config *config)
+void cache_write_url(const struct config *config, uint64_t device)
 {
+    struct buf text = {0};
     struct buf error = {0};
+    buf_printf(&text, "%s\n%" PRIu64 "\n", config->archive.url, device);
     /* If this fails, the next start tries again. */
-    (void)!datadir_write_file(layout_path(config->dir, CACHE_DIR).text, URL_NAME,
-                              span_str(config->archive.url), &error);
+    (void)!datadir_write_file(layout_path(config->dir, CACHE_DIR).text, URL_NAME, buf_span(&text),
+                              &error);
+    buf_release(&text);
     buf_release(&error);
 }

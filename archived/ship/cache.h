@@ -15,6 +15,7 @@ void cache_read(const struct config *config, uint64_t generation, struct local_l
 void cache_write(const struct config *config, uint64_t generation, const struct local_log *log,
                  const struct listing *listing);
 
-/* The file DIR/archive/url has the archive.url that this node has last found to exist. */
-bool cache_has_url(const struct config *config);
-void cache_write_url(const struct config *config);
+/* The file DIR/archive/url names the directory that this node has last found as its archive, and
+ * that directory's device. Returns false unless it is archive.url. An unknown device is 0. */
+bool cache_read_url(const struct config *config, uint64_t *ret_device);
+void cache_write_url(const struct config *config, uint64_t device);

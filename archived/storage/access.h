@@ -18,6 +18,7 @@ enum request_method { REQUEST_PUT, REQUEST_GET, REQUEST_DELETE, REQUEST_LIST };
 struct access {
     const struct config *config;
     enum archive_provider provider;
+    uint64_t device;         /* on which this node has last found the archive's directory, or 0 */
     pthread_mutex_t opening; /* guards the opener */
     struct opener *opener;   /* NULL if this process opens files itself */
     /* The keys are read once, before any other thread uses them. */

@@ -6,6 +6,10 @@
  * a power cut. The listing of a storage that `writes` removes the .part files that interrupted
  * uploads have left, but not those that this process is still writing.
  *
+ * A file that isn't there proves nothing while the directory's disk isn't mounted. The directory is
+ * then missing, or is an empty mount point on another device than before, and all requests fail.
+ * Devices may be renumbered, so a directory with any folder in it counts as mounted.
+ *
  * A failure is ERR_AGAIN, which is worth a retry, if a folder has vanished meanwhile, and otherwise
  * ERR_IO. */
 #include <dirent.h>
@@ -57,6 +61,45 @@ static enum err fail(struct storage *storage, const char *what, struct layout_pa
 {
     return storage_fail(storage, errno == ENOENT ? ERR_AGAIN : ERR_IO, "can't %s %.250s: %s", what,
                         folder.text, strerror(errno));
+}
+
+static bool has_folder(const char *path)
+{
+    struct stat info;
+    bool has = false;
+    DIR *dir = opendir(path);
+    if (dir == NULL)
+        return false;
+    for (const struct dirent *entry; !has && (entry = readdir(dir)) != NULL;)
+        has = entry->d_name[0] != '.' && stat(layout_path(path, entry->d_name).text, &info) == 0 &&
+              S_ISDIR(info.st_mode);
+    closedir(dir);
+    return has;
+}
+
+uint64_t directory_device(const struct access *access)
+{
+    const char *root = access->config->archive.url;
+    struct stat info;
+    if (stat(root, &info) != 0)
+        return 0;
+    const bool has_moved = access->device != 0 && access->device != info.st_dev;
+    return has_moved && !has_folder(root) ? 0 : info.st_dev;
+}
+
+static enum err check_mounted(struct storage *storage, const char *what)
+{
+    const char *root = storage->access->config->archive.url;
+    if (directory_device(storage->access) != 0)
+        return ERR_OK;
+    if (access(root, F_OK) != 0)
+        return storage_fail(storage, ERR_IO,
+                            "can't %s %.250s: %s. Mount its disk, or create it for a new archive",
+                            what, root, strerror(errno));
+    return storage_fail(storage, ERR_IO,
+                        "%.250s is empty, and on another file system than before. Mount its disk, "
+                        "or make any folder in it for a new archive",
+                        root);
 }
 
 /* Closes the file, and keeps errno. */
@@ -123,6 +166,8 @@ static enum err put(struct storage *storage, const char *key, struct span bytes)
 {
     struct access *access = storage->access;
     struct open_part part;
+    if (check_mounted(storage, "write to") != ERR_OK)
+        return ERR_IO;
     (void)snprintf(part.key, sizeof part.key, "%s" PART_SUFFIX, key);
     pthread_mutex_lock(&access->lock);
     part.next = access->parts;
@@ -152,7 +197,7 @@ static enum err get(struct storage *storage, const char *key, uint64_t bytes_max
     }
     enum err err = len < 0 ? fail(storage, "read", path) : ERR_OK;
     if (err == ERR_AGAIN)
-        err = ERR_NOTFOUND;
+        err = check_mounted(storage, "read") == ERR_OK ? ERR_NOTFOUND : ERR_IO;
     if (fd >= 0)
         close(fd);
     return err;
@@ -166,9 +211,10 @@ static enum err remove_file(struct storage *storage, const char *key)
     const bool is_unlinked = unlink(path.text) == 0 || errno == ENOENT;
     if (!is_unlinked || (!sync_folder(folder) && errno != ENOENT))
         return fail(storage, "delete in", folder);
+    const enum err err = check_mounted(storage, "delete in");
     if (rmdir(folder.text) == 0)
         (void)rmdir(parent_of(folder).text);
-    return ERR_OK;
+    return err;
 }
 
 static bool is_open_part(struct access *access, const char *folder, const char *name)
@@ -215,18 +261,13 @@ static bool list_entry(const struct storage *storage, DIR *dir, const char *fold
     return wants_more;
 }
 
-/* A missing folder is empty, but a missing directory may be a disk that isn't mounted. */
+/* A missing folder is empty. */
 static enum err list(struct storage *storage, const char *folder, storage_each_fn *each, void *ctx)
 {
     const struct layout_path path = path_of(storage, folder);
-    const struct layout_path root = path_of(storage, "");
     DIR *dir = opendir(path.text);
-    if (dir == NULL && errno == ENOENT && access(root.text, F_OK) == 0)
-        return ERR_OK;
     if (dir == NULL && errno == ENOENT)
-        return storage_fail(storage, ERR_IO,
-                            "can't list %.250s: %s. Mount its disk, or create it for a new archive",
-                            root.text, strerror(ENOENT));
+        return check_mounted(storage, "list");
     if (dir == NULL)
         return storage_fail(storage, ERR_IO, "can't list %.250s: %s", path.text, strerror(errno));
     const struct dirent *entry;
@@ -234,7 +275,7 @@ static enum err list(struct storage *storage, const char *folder, storage_each_f
         errno = 0;
         entry = readdir(dir);
     } while (entry != NULL && list_entry(storage, dir, folder, entry->d_name, each, ctx));
-    const enum err err = errno != 0 ? fail(storage, "list", path) : ERR_OK;
+    const enum err err = errno != 0 ? fail(storage, "list", path) : check_mounted(storage, "list");
     closedir(dir);
     return err;
 }

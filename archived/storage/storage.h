@@ -62,6 +62,8 @@ struct storage *storage_open(struct access *access);
 struct storage *directory_open(struct access *access);
 struct storage *s3_open(struct access *access);
 void storage_close(struct storage *storage);
+/* Returns the device that has the archive's directory, or 0 if its disk isn't mounted. */
+uint64_t directory_device(const struct access *access);
 
 /* Returns GENERATION/BUCKET/NAME, which is the bucket's folder if `name` is "". */
 struct storage_key storage_key(uint64_t generation, uint32_t bucket, const char *name);

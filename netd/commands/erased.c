@@ -24,9 +24,8 @@ enum handled cmd_eerased(struct request *request, struct args *args)
     cluster_get_report(request->services->cluster, &report);
     const struct msg_cluster_reply cluster = {.nodes = report.nodes, .replicas = report.replicas};
     const uint32_t bucket = bucket_of(key.partition, config->bucket.count);
-    struct rec_shipped_bucket shipped = {.erased_idx = archive_is_on(&cluster) ? 0 : UINT64_MAX};
-    (void)archive_find_bucket(&cluster, bucket, &shipped);
-    uint64_t idx = min_u64(erased_idx_everywhere(&cluster, bucket), shipped.erased_idx);
+    uint64_t idx = min_u64(erased_idx_everywhere(&cluster, bucket),
+                           archive_erasures_of(&cluster, bucket).erased_idx);
     const uint64_t divided_idx = inherited_idx(&cluster, bucket);
     if (divided_idx != 0 && do_inherited_wait(&cluster))
         idx = 0;

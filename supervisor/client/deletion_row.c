@@ -127,10 +127,7 @@ void deletion_row_judge(json_t *row, const struct msg_cluster_reply *cluster, ui
 static const char *find_archive_wait(const struct msg_cluster_reply *cluster, uint64_t bucket,
                                      uint64_t entry)
 {
-    struct rec_shipped_bucket shipped = {.waits = ARCHIVE_WAIT_LEADER};
-    if (!archive_is_on(cluster))
-        return NULL;
-    (void)archive_find_bucket(cluster, bucket, &shipped);
+    const struct rec_shipped_bucket shipped = archive_erasures_of(cluster, bucket);
     return shipped.erased_idx >= entry ? NULL : archive_wait_text(shipped.waits);
 }
 

@@ -113,6 +113,7 @@ static struct storage *open_empty(void)
     (void)snprintf(root, sizeof root, "%s/directory-XXXXXX", base != NULL ? base : "/tmp");
     ck_assert_ptr_nonnull(mkdtemp(root));
     config.archive.url = root;
+    place.device = 0;
     note_count = syncs = failing_sync = 0;
     return directory_open(&place);
 }
@@ -177,11 +178,53 @@ START_TEST(a_listing_fails_rather_than_omit_an_object)
 }
 END_TEST
 
+/* The directory is missing, or is an empty mount point, or has come back under another device
+ * number, or was emptied. A file in a mount point may be an operator's reminder. */
+static const struct {
+    bool exists, has_moved;
+    const char *folder, *error;
+} mounts[] = {
+    {false, false, NULL, "Mount its disk, or create it"},
+    {true, true, NULL, "on another file system"},
+    {true, true, ".hidden", "on another file system"},
+    {true, true, "lost+found", NULL},
+    {true, false, NULL, NULL},
+};
+
+START_TEST(nothing_is_stored_or_gone_while_the_disk_is_not_mounted)
+{
+    struct storage *storage = open_empty();
+    const struct storage_ops *ops = storage->ops;
+    const char *folder = mounts[_i].folder;
+    const char *error = mounts[_i].error;
+    const struct layout_path reminder = layout_path(root, "NOT_MOUNTED");
+    struct buf content = {0};
+    place.device = directory_device(&place) + mounts[_i].has_moved;
+    ck_assert(mounts[_i].exists ? mknod(reminder.text, 0600, 0) == 0 : rmdir(root) == 0);
+    ck_assert(folder == NULL || mkdir(layout_path(root, folder).text, 0700) == 0);
+
+    const enum err expected = error != NULL ? ERR_IO : ERR_OK;
+    ck_assert_int_eq(ops->list(storage, "", ignore_item, NULL), expected);
+    ck_assert_int_eq(ops->list(storage, FOLDER, ignore_item, NULL), expected);
+    ck_assert_int_eq(ops->get(storage, KEY, 100, &content), error != NULL ? ERR_IO : ERR_NOTFOUND);
+    ck_assert_int_eq(ops->put(storage, KEY, span_str(CONTENT)), expected);
+    ck_assert_int_eq(ops->remove(storage, KEY), expected);
+    ck_assert(error == NULL || strstr(storage->error, error) != NULL);
+
+    ops->close(storage);
+    buf_release(&content);
+    ck_assert(folder == NULL || rmdir(layout_path(root, folder).text) == 0);
+    ck_assert(!mounts[_i].exists || (unlink(reminder.text) == 0 && rmdir(root) == 0));
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("archive_directory");
     tcase_add_loop_test(tcase, what_is_acknowledged_outlasts_a_power_cut, 0, 6);
     tcase_add_test(tcase, a_listing_removes_the_parts_of_other_processes_only);
     tcase_add_loop_test(tcase, a_listing_fails_rather_than_omit_an_object, 0, 2);
+    tcase_add_loop_test(tcase, nothing_is_stored_or_gone_while_the_disk_is_not_mounted, 0,
+                        sizeof mounts / sizeof *mounts);
     return run_case(tcase);
 }

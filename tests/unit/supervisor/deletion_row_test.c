@@ -103,6 +103,45 @@ START_TEST(a_missing_note_is_no_proof_that_there_is_no_archive)
 }
 END_TEST
 
+/* Node 0 leads the bucket, and has erased the content in its storage. Node 1 leads nothing. */
+static const struct {
+    bool is_alive, sees_another_storage;
+    const char *state;
+} storages[] = {
+    {true, false, "gone"},
+    {true, true, "waits"},
+    {false, true, "gone"},
+};
+
+START_TEST(no_erasure_is_gone_while_the_nodes_use_different_storages)
+{
+    struct buf parts[6] = {0};
+    struct buf *shipped = &parts[0], *checks = &parts[1], *own = &parts[2], *other = &parts[3];
+    struct buf *nodes = &parts[4], *replicas = &parts[5];
+    json_t *row = json_pack("{s:i, s:i, s:i}", "partition", 0, "entry", 812, "erased_below", 1);
+    rec_pack_shipped_bucket(shipped, &(struct rec_shipped_bucket){.erased_idx = 900});
+    rec_pack_archive_checks(
+        checks, &(struct rec_archive_checks){.is_split = storages[_i].sees_another_storage});
+    rec_pack_gossip_note(own,
+                         &(struct rec_gossip_note){.archives = true, .buckets = buf_span(shipped)});
+    rec_pack_gossip_note(other,
+                         &(struct rec_gossip_note){.archives = true, .checks = buf_span(checks)});
+    rec_pack_report_node(nodes, &(struct rec_report_node){.alive = true, .note = buf_span(own)});
+    rec_pack_report_node(nodes, &(struct rec_report_node){.node = 1,
+                                                          .alive = storages[_i].is_alive,
+                                                          .note = buf_span(other)});
+    rec_pack_report_replica(replicas,
+                            &(struct rec_report_replica){.alive = true, .erased_idx = 900});
+    deletion_row_judge(
+        row, &(struct msg_cluster_reply){.nodes = buf_span(nodes), .replicas = buf_span(replicas)},
+        1);
+    ck_assert_str_eq(json_string_value(json_object_get(row, "on_disk")), storages[_i].state);
+    json_decref(row);
+    for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
+        buf_release(&parts[i]);
+}
+END_TEST
+
 /* Node 0 has the erasure's bucket, whose last inherited erasure is `divided_idx`. Node 1 has only
  * the other bucket, which reports 0 until it has carried out its heritage. */
 static const struct {
@@ -242,6 +281,8 @@ int main(void)
     tcase_add_loop_test(tcase, every_copy_counts, 0, sizeof cases / sizeof *cases);
     tcase_add_loop_test(tcase, a_missing_note_is_no_proof_that_there_is_no_archive, 0,
                         sizeof notes / sizeof *notes);
+    tcase_add_loop_test(tcase, no_erasure_is_gone_while_the_nodes_use_different_storages, 0,
+                        sizeof storages / sizeof *storages);
     tcase_add_loop_test(tcase, an_inherited_erasure_waits_for_the_other_buckets, 0,
                         sizeof siblings / sizeof *siblings);
     tcase_add_loop_test(tcase, the_command_deletes_no_more_than_the_record, 0,

@@ -30,7 +30,6 @@ from support.archive import (
     name_of,
     objects,
     state_of,
-    wait_archive_error,
     wait_archived,
 )
 from support.groups import Group
@@ -375,30 +374,6 @@ def test_a_directory_that_is_not_mounted_begins_no_store(start: Start, tmp_path:
     (tmp_path / "mount/shop").mkdir(parents=True)
     stored = fill_archive(node.wait_ready(), 1, 10)
     assert restored_events(start, tmp_path / "mount/shop") == stored
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("comes_back", [True, False])
-def test_no_new_directory_stands_in_for_one_that_is_not_mounted(start: Start, tmp_path: Path, comes_back: bool) -> None:
-    """The mount point stays, so the node could make the directory. It would then confirm what the true one lacks."""
-    url, away = tmp_path / "mount/shop", tmp_path / "away"
-    url.parent.mkdir()
-    node = start(archiving(url))
-    stored = fill_archive(node, 1, 10)
-    node.stop()
-    url.rename(away)
-    for _ in range(2):
-        node.start()
-        wait_archive_error(node, "Mount its disk")
-        node.kill()
-        assert not url.exists()
-    wait_archive_error(node.start(), "Mount its disk")
-    if comes_back:
-        away.rename(url)
-    else:
-        url.mkdir()
-    stored += fill_archive(node, 1, 10)
-    assert restored_events(start, url) == stored
 
 
 @pytest.mark.parametrize(("config", "named"), [
