@@ -22,7 +22,7 @@
 #define ASK_PEER_MS      1000U
 #define RESTORE_QUIET_MS 10000U
 
-static bool ask_peer(struct node *node, enum presence *ret_presence);
+static enum err ask_peer(struct node *node, enum presence *ret_presence);
 static void refuse(const struct config *config, enum presence peer, struct buf *error);
 static bool has_download(const struct node *node);
 static bool save_meta(struct node *node);
@@ -35,8 +35,14 @@ enum err empty_node_open(struct node *node, struct buf *error)
 {
     const struct config *config = node->config;
     struct first_start_facts facts = {.holding = HOLDS_NOTHING};
-    while (first_start_asks_peer(config) && !ask_peer(node, &facts.only_peer))
+    enum err err = ERR_OK;
+    while (first_start_asks_peer(config) && (err = ask_peer(node, &facts.only_peer)) == ERR_AGAIN)
         uv_run(&node->loop, UV_RUN_DEFAULT);
+    if (err != ERR_OK) {
+        buf_printf(error, "sierradb-netd has failed to ask who runs at network.peers, so this "
+                          "node begins no store. Correct what the log says, and start it again\n");
+        return err;
+    }
     const enum first_start verdict = first_start_decide(config, &facts);
     if (verdict == START_REFUSE) {
         refuse(config, facts.only_peer, error);
@@ -53,31 +59,33 @@ enum err empty_node_open(struct node *node, struct buf *error)
     return node->meta->is_unborn ? ERR_OK : meta_save(node->meta, error);
 }
 
-/* Makes a roll call of the only peer, if one is due. Returns false until there is a new answer. */
-static bool ask_peer(struct node *node, enum presence *ret_presence)
+/* Makes a roll call of the only peer, if one is due. Returns ERR_AGAIN until it has ended, and
+ * ERR_IO if it has failed, which doesn't prove that the peer is silent. */
+static enum err ask_peer(struct node *node, enum presence *ret_presence)
 {
     struct buf address = {0};
     struct buf members = {0};
     struct buf ignored = {0}; /* A member shows as a stranger if there is no secret. */
     struct span presences = {0};
-    struct rec_presence presence = {.answer = PRESENCE_SILENT};
+    struct rec_presence presence;
+    enum err err = ERR_AGAIN;
     if (node_now_ms() < node->ask_peer_ms)
-        return false;
+        return err;
     (void)!password_prepare_secret(node->config, false, &ignored);
     config_print_peer(&node->config->network.peers.list[0], &address);
     rec_pack_node_entry(&members, &(struct rec_node_entry){.address = buf_span(&address)});
     const struct msg_reload_req request = {.roll_call = node->ask_peer_ms + 1,
                                            .members = buf_span(&members)};
-    const bool is_answered = roll_call_poll(node, &request, &presences);
-    if (is_answered) {
-        (void)!rec_next_presence(&presences, &presence);
-        *ret_presence = (enum presence)presence.answer;
+    if (roll_call_poll(node, &request, &presences)) {
+        err = rec_next_presence(&presences, &presence) == ERR_OK ? ERR_OK : ERR_IO;
         node->ask_peer_ms = node_now_ms() + ASK_PEER_MS;
     }
+    if (err == ERR_OK)
+        *ret_presence = (enum presence)presence.answer;
     buf_release(&address);
     buf_release(&members);
     buf_release(&ignored);
-    return is_answered;
+    return err;
 }
 
 static void refuse(const struct config *config, enum presence peer, struct buf *error)

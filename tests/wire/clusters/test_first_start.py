@@ -4,6 +4,7 @@ kind of settings that a release has described, and `cluster.bootstrap: false`.
 An *original member* is a node with which the cluster was bootstrapped. A *list* is the membership list in meta.json."""
 
 import os
+import shutil
 
 import pytest
 from shared.old_builds import old_build
@@ -61,6 +62,21 @@ def test_a_single_node_bootstraps_each_time_unless_that_is_forbidden(new, peer):
     lose(node)
     assert "`--bootstrap false` and `--peers`" in assert_waits(node.start(wait=False))
     node.stop()
+
+
+def test_a_peer_that_could_not_be_asked_is_not_taken_for_silent(new, tmp_path):
+    """The netd fails. A store that began now would go on beside the peer's, once the program is repaired."""
+    node = new.single()
+    node.config |= {"network.peers": address_of(new.single()), "node.index": 0}
+    for part, source in {"supervisor/sierradb": None, "bucketd/sierradb-bucketd": None,
+                         "netd/sierradb-netd": "/bin/false"}.items():
+        path = tmp_path / "programs" / part
+        path.parent.mkdir(parents=True)
+        shutil.copy(source or os.path.join(build_dir(), part), path)
+    node.build = str(tmp_path / "programs")
+    with pytest.raises(StartError, match="failed to ask who runs at network.peers"):
+        node.start()
+    assert not has_store(node)
 
 
 def test_a_node_waits_until_its_archive_is_listed_and_later_for_a_restore(new, tmp_path):
