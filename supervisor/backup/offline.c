@@ -80,13 +80,14 @@ static bool lock_out(const char *dir)
     snprintf(path, sizeof path, "%s/lock", dir);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     struct flock lock = {.l_type = F_RDLCK, .l_whence = SEEK_SET};
-    if (fd < 0 || fcntl(fd, F_SETLK, &lock) == 0)
+    if (fd < 0 ? errno == ENOENT : fcntl(fd, F_SETLK, &lock) == 0)
         return true;
-    if (errno == EAGAIN || errno == EACCES)
+    if (fd >= 0 && (errno == EAGAIN || errno == EACCES))
         fprintf(stderr, "sierradb: a node runs on %s: stop it, or leave out --offline\n", dir);
     else
         fprintf(stderr, "sierradb: %s: lock: %s\n", path, strerror(errno));
-    close(fd);
+    if (fd >= 0)
+        close(fd);
     return false;
 }
 

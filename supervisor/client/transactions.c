@@ -74,13 +74,14 @@ static bool settle(struct search *search, const char *id, const char *outcome)
     return true;
 }
 
+/* An empty list is a failure if a bucket is silent, because it would pass for "nothing is held". */
 static bool list(struct search *search)
 {
     const struct span args[] = {span_str("ETRANSACTIONS"), span_str("LIST")};
     struct span reply;
     if (!ask(search, args, sizeof args / sizeof *args, &reply))
         return false;
-    uint64_t total = 0;
+    uint64_t total = 0, silent = 0;
     for (uint64_t pairs = next_item(&reply).parts / 2; pairs > 0; pairs--) {
         const struct span name = next_item(&reply).text;
         const struct resp_item value = next_item(&reply);
@@ -89,16 +90,16 @@ static bool list(struct search *search)
         else if (span_equal(name, span_str("transactions")))
             print_holds(search, &reply, value.parts);
         else if (span_equal(name, span_str("unreachable")))
-            for (uint64_t i = 0; i < value.parts; i++)
+            for (; silent < value.parts; silent++)
                 fprintf(stderr, "sierradb: bucket %lu didn't reply, so its holds aren't listed\n",
                         resp_text_number(next_item(&reply).text));
     }
     search_flush(search);
     if (total > search->rows)
         fprintf(stderr, "These are the oldest of %lu holds.\n", total);
-    else if (total == 0 && !search->json)
+    else if (total == 0 && silent == 0 && !search->json)
         fprintf(stderr, "No transaction holds keys.\n");
-    return true;
+    return total > 0 || silent == 0;
 }
 
 static void print_holds(struct search *search, struct span *reply, uint64_t count)

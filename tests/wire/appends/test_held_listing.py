@@ -6,6 +6,8 @@ transfer. So bucket 0 holds SOURCE until the block ends. Its end resumes bucket 
 reply. A bucket is a shard with its own log and process."""
 
 import json
+import os
+import signal
 import uuid
 
 import pytest
@@ -24,6 +26,18 @@ def test_nothing_is_held(start):
     for words in ["list"], ["settle", "x"], ["settle", "x", "maybe"]:
         done = node.cli("transactions", *words, "-d", node.dir, check=False)
         assert done.returncode == 2 and "settle ID commit|abort" in done.stderr
+
+
+@pytest.mark.slow
+def test_a_silent_bucket_may_hold_keys(start):
+    node = start({"bucket.count": 2})
+    pid = node.kill_child(1, signal.SIGSTOP)
+    try:
+        done = node.cli("transactions", "-d", node.dir, check=False)
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert done.stderr == "sierradb: bucket 1 didn't reply, so its holds aren't listed\n"
 
 
 @pytest.mark.slow

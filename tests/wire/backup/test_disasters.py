@@ -260,6 +260,14 @@ def test_a_stopped_single_node_has_a_complete_backup(stored, single, start, tmp_
     assert done.returncode == 1 and "stop it, or leave out --offline" in done.stderr
 
 
+def test_a_lock_that_can_not_be_opened_does_not_prove_a_stop(single, tmp_path):
+    lock = Path(single.dir, "lock")
+    lock.unlink(missing_ok=True)
+    lock.symlink_to("lock")
+    done = run(single, "backup", tmp_path / "backups", "-d", single.dir, "--offline")
+    assert done.returncode == 1 and f"{lock}: lock: " in done.stderr
+
+
 @pytest.mark.parametrize("content", [None, "{"])
 def test_a_lost_meta_json_is_made_from_the_logs(stored, single, start, tmp_path, content):
     meta = Path(single.dir, "meta.json")
