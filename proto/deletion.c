@@ -65,6 +65,18 @@ bool deletion_erases_start(struct span metadata, const struct uuid *key, struct 
     return is_found;
 }
 
+bool deletion_renumber(struct span metadata, uint64_t entry, struct buf *out)
+{
+    const struct span old = member_of(metadata, "entry");
+    if (old.len == 0)
+        return false;
+    const size_t head_len = (size_t)(old.ptr - metadata.ptr);
+    buf_append(out, metadata.ptr, head_len);
+    buf_printf(out, "%" PRIu64, entry);
+    buf_append(out, old.ptr + old.len, metadata.len - head_len - old.len);
+    return true;
+}
+
 bool deletion_select(struct span metadata, struct span category, struct buf *out)
 {
     const struct span all = inside(member_of(metadata, "streams"));

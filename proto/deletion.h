@@ -87,6 +87,8 @@ uint64_t deletion_entry(struct span metadata);
  * that and no others. */
 bool deletion_erases_start(struct span metadata, const struct uuid *key, struct span stream,
                            uint64_t first);
+/* Appends a copy of the metadata with another `entry`. Returns false if it has none. */
+bool deletion_renumber(struct span metadata, uint64_t entry, struct buf *out);
 /* Appends a copy of the metadata that has only the category's streams, or all if `category` is
  * empty. Returns false if that leaves none. */
 bool deletion_select(struct span metadata, struct span category, struct buf *out);

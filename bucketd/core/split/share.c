@@ -2,7 +2,6 @@
  * passes the entries of the parent's log in order. */
 #include "bucketd/core/split/share.h"
 
-#include <inttypes.h>
 #include <lz4.h>
 
 #include "bucketd/core/groups/state.h"
@@ -176,21 +175,15 @@ static enum err add_events(struct share *share, const struct wal_entry *entry, u
     return log->add_transaction(log->ctx, buf_span(&share->bytes), 0);
 }
 
-/* Writes the event into share->bytes, with `idx` as "entry", its metadata's first key. `sierradb
- * deletions` compares "entry" with how far each replica has carried out its erasures
- * (proto/deletion.h). */
+/* Writes the event into share->bytes, with `idx` as its `entry` (proto/deletion.h). */
 static bool renumber_deletion(struct share *share, struct event_read *event, uint64_t idx)
 {
     const struct event_view *view = &event->view;
     struct buf *text = &share->text;
-    if (event_complete(event, &share->content) != ERR_OK || view->metadata.len == 0)
-        return false;
-    const uint8_t *rest = memchr(view->metadata.ptr, ',', view->metadata.len);
-    if (rest == NULL)
-        return false;
     text->len = 0;
-    buf_printf(text, "{\"entry\":%" PRIu64, idx);
-    buf_append(text, rest, view->metadata.len - (size_t)(rest - view->metadata.ptr));
+    if (event_complete(event, &share->content) != ERR_OK ||
+        !deletion_renumber(view->metadata, idx, text))
+        return false;
     const size_t metadata_len = text->len;
     buf_append_span(text, view->payload);
 

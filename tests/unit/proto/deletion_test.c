@@ -107,6 +107,15 @@ START_TEST(reading_stays_within_truncated_metadata)
 }
 END_TEST
 
+START_TEST(renumbering_changes_only_the_entry)
+{
+    struct buf text = {0};
+    ck_assert(!deletion_renumber(span_str(""), 7, &text));
+    ck_assert(deletion_renumber(span_str(RECORD(TRICKY_OBJECT)), 10007, &text));
+    check_text(&text, "{\"entry\":10007,\"streams\":[" TRICKY_OBJECT "]" SETTING "}");
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("deletion_metadata");
@@ -114,6 +123,7 @@ int main(void)
     tcase_add_test(tcase, a_start_is_erased_only_by_exactly_its_versions);
     tcase_add_test(tcase, unknown_members_are_skipped);
     tcase_add_test(tcase, a_category_gets_its_streams_and_the_rest_of_the_record);
+    tcase_add_test(tcase, renumbering_changes_only_the_entry);
     tcase_add_test(tcase, reading_stays_within_truncated_metadata);
     return run_case(tcase);
 }
