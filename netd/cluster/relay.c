@@ -276,7 +276,8 @@ static void on_gossip(void *ctx, uint32_t node, const struct msg_gossip *gossip)
         if (heard->bucket >= cluster->bucket_count || heard->leader > NODE_COUNT_MAX)
             continue;
         router_hint(cluster->config.router, bucket, heard->leader, heard->term);
-        router_set_slow(cluster->config.router, node, bucket, heard->stall != STALL_NONE);
+        router_set_slow(cluster->config.router, node, bucket,
+                        heard->stall != STALL_NONE || heard->full || heard->damaged);
         if (heard->role == VIEW_LEADER)
             router_on_leading(cluster->config.router);
         if (heard->role == VIEW_FOLLOWER && heard->leader != 0 && heard->stall < STALL_DISK)
@@ -549,7 +550,10 @@ static void watch_locals(struct cluster *cluster)
         cluster->gossip_now |= stall != local->stall;
         cluster->stalled += stall >= STALL_DISK;
         local->stall = stall;
-        router_set_slow(router, cluster->self, i, stall != STALL_NONE);
+        /* A full or damaged replica takes no entries, so its subscribers would get none. */
+        const bool is_stuck =
+            local->linked && local->known && (local->last.full || local->last.damaged);
+        router_set_slow(router, cluster->self, i, stall != STALL_NONE || is_stuck);
         if (local->linked && local->known && local->last.role == VIEW_LEADER)
             router_on_leading(router);
         if (local->linked && local->known && local->last.role == VIEW_FOLLOWER &&

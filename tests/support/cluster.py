@@ -7,6 +7,8 @@ format, as an upgrade would find them."""
 
 import json
 import os
+import subprocess
+from contextlib import contextmanager
 
 from .node import Node, StartError, wait_for
 from .timing import DEADLINE_S
@@ -91,6 +93,18 @@ def unstarted_cluster(start, next_port, count, config=None):
     shared = {"bucket.count": 1, "network.peers": ",".join(peers), "cluster.secret": SECRET} | (config or {})
     return [start(shared | {"node.index": i, "network.cluster_address": peer}, wait=None)
             for i, peer in enumerate(peers)]
+
+
+@contextmanager
+def small_disk(node, size):
+    """The directory of a node that hasn't started yet is a file system of this size."""
+    os.mkdir(node.dir)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "sierradb-test", node.dir], check=True)
+    try:
+        yield
+    finally:
+        node.kill()
+        subprocess.run(["umount", "--lazy", node.dir], check=True)
 
 
 def waited(node):

@@ -19,7 +19,7 @@ import pytest
 from shared.backups import SMALL_SEGMENTS, backup, restore
 from shared.metrics import metrics_of
 from shared.terminal import Terminal
-from support.cluster import waited
+from support.cluster import small_disk, waited
 from support.growth import GrowingCluster
 from support.node import StartError, build_dir, wait_for
 from support.ordered import append, read_all, shop
@@ -65,18 +65,6 @@ def check_refused(nodes, count, pattern):
     assert re.fullmatch(f"{warning}sierradb: {pattern} must remain for appends: free or add disk space\n", done.stderr)
     assert [meta_of(node) for node in nodes] == before
     assert split_of(nodes[0]) == {}
-
-
-@contextmanager
-def small_disk(node, size):
-    """The directory of a node that hasn't started yet is a file system of this size."""
-    os.mkdir(node.dir)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "sierradb-test", node.dir], check=True)
-    try:
-        yield
-    finally:
-        node.kill()
-        subprocess.run(["umount", "--lazy", node.dir], check=True)
 
 
 def new_nodes(start, next_port, count, factor):
