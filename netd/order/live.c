@@ -26,6 +26,9 @@
 /* The hub stays subscribed this long without readers, for clients that poll with BLOCK. */
 #define LINGER_MS 1000U
 #define RETRY_MS  200U
+/* Queues that hold a deletion are dropped after this time, because it may have erased their events.
+ */
+#define DELETED_STALL_MS 1000U
 /* Polls are spaced so that a netd sends at most about this many close_req a millisecond. */
 #define CLOSES_PER_MS 4U
 /* A poll that follows one for a single event begins at once, with up to this many buckets. */
@@ -88,6 +91,7 @@ struct live {
 static void follow(struct feed *feed);
 static void on_followed(struct call *call, const struct msg *reply);
 static void skip_to(struct live *live, uint64_t position);
+static void skip_queued(struct live *live);
 static void drop_queues(struct live *live);
 static void stop(struct live *live);
 static void on_promise(void *ctx);
@@ -239,10 +243,8 @@ void live_on_tail(struct live *live, uint32_t bucket, const struct msg_order_tai
                             &live->waiters);
     feed->reached = tail->reached;
     live->has_news = true;
-    if (live->queued_bytes > QUEUED_BYTES_MAX) {
-        skip_to(live, live->newest + 1);
-        drop_queues(live);
-    }
+    if (live->queued_bytes > QUEUED_BYTES_MAX)
+        skip_queued(live);
 }
 
 void live_on_bucket_lost(struct live *live, uint32_t bucket)
@@ -262,6 +264,8 @@ void live_tick(struct live *live)
     const uint64_t now_ms = live->base->now_ms;
     if (live->is_following && live->readers == 0 && now_ms >= live->stop_at_ms)
         stop(live);
+    if (live->deleted >= live->next && live_lag_ms(live, now_ms) >= DELETED_STALL_MS)
+        skip_queued(live);
     if (!live->is_following || now_ms < live->retry_at_ms)
         return;
     live->retry_at_ms = now_ms + RETRY_MS;
@@ -301,6 +305,12 @@ static void skip_to(struct live *live, uint64_t position)
     live->first = live->next = position;
     live->merged.len = live->index.len = 0;
     order_waiters_move(&live->waiters, &live->base->ready, NULL);
+}
+
+static void skip_queued(struct live *live)
+{
+    skip_to(live, live->newest + 1);
+    drop_queues(live);
 }
 
 static void drop_queues(struct live *live)

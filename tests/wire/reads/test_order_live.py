@@ -254,6 +254,22 @@ def test_readers_wait_for_a_bucket_and_go_on(start: Start) -> None:
 
 
 @pytest.mark.slow
+def test_what_was_erased_while_readers_waited_is_not_pushed(start: Start) -> None:
+    """The other buckets' events wait in netd while one is paused, but for no more than a second after a deletion."""
+    node = start({"deletion.streams": "*", "deletion.within_ms": 200})
+    stream = ids.stream_in_partition("person-", 1)
+    with node.client() as client, node.client() as live:
+        subscribe(live, "$all", "FROM", 0)
+        assert append(client, [(stream, "Joined")]) == pushed(live, 1)
+        pid = node.kill_child(0, signal.SIGSTOP)
+        append(client, [(stream, "Secret")])
+        client.ok("XDEL", stream, "1-1")
+        assert live.silent(2), live.pushes
+        os.kill(pid, signal.SIGCONT)
+        assert [event[2] for event in pushed(live, 2)] == ["$erased", "Erased"]
+
+
+@pytest.mark.slow
 def test_deletions_are_pushed_in_order(start: Start) -> None:
     """A deletion is recorded as an event of the stream `$deletions`, which isn't in the category."""
     node = start({"deletion.streams": "*"})
