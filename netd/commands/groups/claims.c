@@ -27,6 +27,8 @@ static group_step on_pending, on_own_listed, on_listed, on_claimed, write_claim,
 static void list(struct group_work *work, struct group_place from, struct group_place to,
                  group_step *answered);
 static void claim(struct group_work *work);
+static void resume_after_cut(struct group_work *work);
+static bool has_failed(struct group_work *work);
 static struct buf gather(const struct group_work *work);
 static bool take_found(const struct group_work *work, struct span *list, struct found *ret_found);
 
@@ -90,10 +92,8 @@ static enum handled start_pending(struct group_work *work, struct args *args)
 
 static void on_pending(struct group_work *work)
 {
-    if (!group_succeeded(work)) {
-        group_end(work);
+    if (has_failed(work))
         return;
-    }
     struct buf all = gather(work), *out = request_out(work->request);
     uint64_t count = min_u64(BUF_COUNT(struct found, &all), work->req.count);
     resp_array(out, count);
@@ -162,10 +162,8 @@ static void list(struct group_work *work, struct group_place from, struct group_
 
 static void on_own_listed(struct group_work *work)
 {
-    if (!group_succeeded(work)) {
-        group_end(work);
+    if (has_failed(work))
         return;
-    }
     struct buf all = gather(work);
     work->places.len = 0;
     for (size_t i = 0; i < min_u64(BUF_COUNT(struct found, &all), work->wanted); i++)
@@ -178,10 +176,8 @@ static void on_own_listed(struct group_work *work)
  * skipped. One that isn't `held` was given back by XNACK, and can be claimed at once. */
 static void on_listed(struct group_work *work)
 {
-    if (!group_succeeded(work)) {
-        group_end(work);
+    if (has_failed(work))
         return;
-    }
     struct buf all = gather(work);
     const struct found *found = BUF_ITEMS(struct found, &all);
     size_t count = BUF_COUNT(struct found, &all), i = 0;
@@ -211,10 +207,8 @@ static void claim(struct group_work *work)
 /* Writes the claimed events in the order in which they were named. */
 static void on_claimed(struct group_work *work)
 {
-    if (!group_succeeded(work)) {
-        group_end(work);
+    if (has_failed(work))
         return;
-    }
     struct buf all = gather(work);
     const size_t asked = BUF_COUNT(struct group_place, &work->places);
     /* All were parked or deleted instead. An empty reply would say that the history has ended. */
@@ -238,7 +232,24 @@ static void on_claimed(struct group_work *work)
             group_write_event(work, &work->entries, &found->event);
     }
     buf_release(&all);
+    resume_after_cut(work);
     work->claimed(work);
+}
+
+/* A bucket whose reply is full leaves chosen events unclaimed, so XAUTOCLAIM's cursor goes back to
+ * the place after its last one. */
+static void resume_after_cut(struct group_work *work)
+{
+    for (uint32_t i = 0; i < work->request->lookup_count; i++) {
+        const struct msg_group_reply *answer = group_answer(work, i);
+        if (!answer->more || work->places.len == 0)
+            continue;
+        struct found last = {.place = BUF_ITEMS(struct group_place, &work->places)[0]};
+        for (struct span list = answer->found; take_found(work, &list, &last);)
+            last.place.number++;
+        if (work->cursor.number == NO_EVENT || place_order(&last.place, &work->cursor) < 0)
+            work->cursor = last.place;
+    }
 }
 
 static void write_claim(struct group_work *work)
@@ -264,6 +275,23 @@ static void write_autoclaim(struct group_work *work)
 }
 
 /* --- answers --- */
+
+/* Returns true if a bucket has failed or refused, and then ends or skips the work. */
+static bool has_failed(struct group_work *work)
+{
+    const struct request *request = work->request;
+    for (uint32_t i = 0; work->skip != NULL && i < request->lookup_count; i++) {
+        if (request->lookups[i].answer.tag != TAG_group_reply ||
+            group_answer(work, i)->outcome != GROUP_DONE) {
+            work->skip(work);
+            return true;
+        }
+    }
+    if (group_succeeded(work))
+        return false;
+    group_end(work);
+    return true;
+}
 
 /* Returns what all buckets have found, as struct found, sorted by place. */
 static struct buf gather(const struct group_work *work)

@@ -92,6 +92,13 @@ static bool is_over(const struct request *request)
     return request->expires_ms != 0 && services_now_ms(request->services) >= request->expires_ms;
 }
 
+/* Events that were read with NOACK can't be returned to their bucket, so no error may replace
+ * them. */
+static bool must_deliver(const struct group_reading *reading)
+{
+    return (reading->flags & GROUP_NO_ACK) != 0 && reading->gifts.len > 0 && reading->found > 0;
+}
+
 enum handled cmd_xreadgroup(struct request *request, struct args *args)
 {
     return group_start(request, args, start);
@@ -216,6 +223,7 @@ static void read_source(struct group_work *work)
         work->req.idle_ms = 0;
         /* An ordered group redelivers one event at a time. */
         work->wanted = source->key.kind == KEY_STREAM ? reading->count : 1;
+        work->skip = must_deliver(reading) ? end_source : NULL;
         group_claim_own(work, source->from, on_own);
         return;
     }
@@ -395,8 +403,8 @@ static void refuse(struct group_work *work, const struct msg_group_reply *reply)
     struct request *request = work->request;
     struct buf *text = &request->services->error;
     buf_clear(text, 4096);
-    if (reply->outcome >= GROUP_FULL && work->reading->found > 0) {
-        end_source(work); /* The next command gets the error. */
+    if (must_deliver(work->reading) || (reply->outcome >= GROUP_FULL && work->reading->found > 0)) {
+        end_source(work); /* A later command gets the error. */
         return;
     }
     if (reply->outcome == GROUP_FULL) {

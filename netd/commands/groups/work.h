@@ -28,6 +28,7 @@ struct group_work {
 
     /* Claims: */
     group_step *claimed;
+    group_step *skip;   /* if set, it is called instead of replying with a bucket's error */
     struct buf entries; /* the events that were got, or their ids, as they are written */
     uint64_t entry_count;
     uint64_t wanted;           /* the most events to claim */
@@ -95,7 +96,8 @@ void group_write_delivery(struct group_work *work, struct buf *out, const struct
 
 /* --- claims.c --- */
 /* Gives req.consumer again what it holds, from a place on and work->wanted events at most: fills
- * work->entries, and calls `claimed`. After an error it ends the request instead. */
+ * work->entries, and calls `claimed`. After an error it ends the request instead, or calls
+ * work->skip. */
 void group_claim_own(struct group_work *work, struct group_place from, group_step *claimed);
 
 /* --- info.c --- */

@@ -216,6 +216,31 @@ def test_a_missing_group_hides_no_events_of_another_key(client: Client, name: st
     assert [id for id, _ in group.read("c")] == ["0-1"]
 
 
+@pytest.mark.parametrize("id_b", [">", "0"])
+def test_no_error_replaces_events_that_were_read_with_noack(client: Client, name: str, id_b: str) -> None:
+    """They can't be given back, so the second key's error comes only when the first has nothing."""
+    Group(client, name).create()
+    append_each(client, name)
+    command = "XREADGROUP", "GROUP", "g", "c", "NOACK", "STREAMS", name, f"{name}-b", ">", id_b
+    assert [id for id, _ in entries_of(client.ok(*command))] == ["0-1"]
+    assert error_of(client, *command).startswith("NOGROUP")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("key", ["large-0", "$ce-large"])
+def test_a_sweep_of_xautoclaim_reaches_what_a_full_reply_left_out(start: Callable[..., Node], key: str) -> None:
+    with start({"network.reply_bytes": 1 << 20}).client() as client:
+        group = Group(client, key).create("$")
+        client.pipeline([("XADD", f"large-{number * (key != 'large-0')}", "*", "payload", "x" * 100_000)
+                         for number in range(60)])
+        pending = {id for _ in range(60) for id in group.ids("ann")}
+        claimed, cursor = set(), None
+        while cursor != b"0-0":
+            cursor, found, _ = client.ok("XAUTOCLAIM", key, "g", "bob", 0, cursor or 0)
+            claimed |= {id.decode() for id, _ in found}
+        assert claimed == pending and len(pending) > 20
+
+
 def test_commands_of_a_pipeline_keep_their_order(client: Client, category: str) -> None:
     group, stream = Group(client, f"$ce-{category}"), f"{category}-1"
     replies = client.pipeline([
