@@ -26,6 +26,7 @@ struct holds_task {
     uint64_t count;
     struct uuid transaction_id;
     bool commit;
+    bool accepts_part; /* the corrupt parts of a committed transaction are aborted */
 };
 
 struct row {
@@ -270,7 +271,8 @@ static void on_committed(void *ctx, const struct bucket_holds *buckets)
         is_corrupt |= buckets[i].error == ERR_READ;
         rest_is_stored &= buckets[i].error == ERR_READ || buckets[i].error == ERR_OK;
     }
-    if (is_corrupt && rest_is_stored)
+    request->holds_task->accepts_part = is_corrupt && rest_is_stored;
+    if (request->holds_task->accepts_part)
         settle(request, false, on_settled);
     else
         refuse_contradiction(request);
@@ -288,7 +290,8 @@ static void refuse_contradiction(struct request *request)
     end(request);
 }
 
-/* Replies with the number of locks that have ended. If none has, a bucket's failure says why. */
+/* Replies with the number of locks that have ended. If none has, a bucket's failure says why. An
+ * abort that a bucket contradicts fails in any case. */
 static void on_settled(void *ctx, const struct bucket_holds *buckets)
 {
     struct request *request = ctx;
@@ -301,7 +304,9 @@ static void on_settled(void *ctx, const struct bucket_holds *buckets)
         else if (failed == bucket_count || buckets[i].error == ERR_EXISTS)
             failed = i;
     }
-    if (ended > 0 || failed == bucket_count) {
+    const bool is_contradicted = failed < bucket_count && buckets[failed].error == ERR_EXISTS &&
+                                 !request->holds_task->accepts_part;
+    if (failed == bucket_count || (ended > 0 && !is_contradicted)) {
         resp_number(request_out(request), (int64_t)ended);
     } else {
         struct buf *error = &request->services->error;
@@ -310,6 +315,9 @@ static void on_settled(void *ctx, const struct bucket_holds *buckets)
         buf_printf(error, "bucket %u: %s", failed,
                    err == ERR_EXISTS ? "the transaction's events are stored: it can't be aborted"
                                      : err_text(err));
+        if (ended > 0)
+            buf_printf(error,
+                       ". Other buckets have discarded their parts, so it is stored in part");
         request_error(request, err == ERR_EXISTS ? "ERR" : err_code(err), buf_span(error));
     }
     end(request);

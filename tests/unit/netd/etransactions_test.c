@@ -170,13 +170,13 @@ START_TEST(a_single_node_gives_up_corrupt_parts_only_when_all_others_are_stored)
     begin_to_settle(false);
     ANSWER(outcome_reply, .committed = true);
     end_job(JOB_COMMIT, BY_BUCKET({.error = ERR_READ}, {.total = 1}));
-    end_job(JOB_ABORT, BY_BUCKET({.total = 1}));
+    end_job(JOB_ABORT, BY_BUCKET({.total = 1}, {.error = ERR_EXISTS}));
     CHECK_REPLY(":1");
 }
 END_TEST
 
 /* "of another client" is stale text in the shared error buffer, which must not reach the reply. */
-START_TEST(where_no_hold_ends_a_bucket_says_why)
+START_TEST(a_settlement_that_fails_says_why)
 {
     static const struct {
         struct bucket_holds buckets[BUCKETS];
@@ -187,6 +187,9 @@ START_TEST(where_no_hold_ends_a_bucket_says_why)
          "-CLUSTERDOWN bucket 1: partition unavailable"},
         {{{.error = ERR_DOWN}, {.error = ERR_EXISTS}, {.error = ERR_READ}},
          "-ERR bucket 1: the transaction's events are stored: it can't be aborted"},
+        {{{.total = 1}, {.error = ERR_EXISTS}, {.error = ERR_DOWN}},
+         "-ERR bucket 1: the transaction's events are stored: it can't be aborted. Other buckets "
+         "have discarded their parts, so it is stored in part"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         begin_to_settle(false);
@@ -227,7 +230,7 @@ int main(void)
     tcase_add_test(tcase, the_operator_decides_if_the_commit_record_agrees_or_is_lost);
     tcase_add_test(tcase, the_operator_cannot_contradict_the_commit_record);
     tcase_add_test(tcase, a_single_node_gives_up_corrupt_parts_only_when_all_others_are_stored);
-    tcase_add_test(tcase, where_no_hold_ends_a_bucket_says_why);
+    tcase_add_test(tcase, a_settlement_that_fails_says_why);
     tcase_add_test(tcase, an_operator_who_leaves_early_settles_nothing);
     tcase_add_test(tcase, a_settlement_goes_on_without_its_operator);
     return run_case(tcase);
