@@ -77,8 +77,8 @@ void group_metrics_warn(struct events *events, const struct groups *groups, stru
 }
 
 /* `count` has the watermarks at which the lag of filtered groups was counted, if it was. Trimmed
- * events, below ends.first, are no lag. A group whose stream's length can't be read shows no lag.
- * Reading the group reports the error. */
+ * events, below ends.first, are no lag. If a stream's length can't be read, its partition's
+ * watermark gives an upper bound. */
 static void describe(struct consumers *consumers, const struct group *group,
                      const struct lag_count *count, bool with_consumers, struct buf *out)
 {
@@ -89,9 +89,8 @@ static void describe(struct consumers *consumers, const struct group *group,
         const struct part *part = &group->parts[i];
         struct stream_ends ends = {
             .next = commit_partition(&events->partitions, part->partition)->watermark};
-        if (key->kind == KEY_STREAM &&
-            versions_ends(events, key->partition, &key->partition_key, key->name, &ends) != ERR_OK)
-            ends.next = 0;
+        if (key->kind == KEY_STREAM)
+            (void)!versions_ends(events, key->partition, &key->partition_key, key->name, &ends);
         if (group_is_ordered(group) && count->ends.len > 0)
             ends.next = BUF_ITEMS(
                 uint64_t, &count->ends)[slot_of(part->partition, events->config->bucket_count)];

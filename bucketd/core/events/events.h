@@ -203,6 +203,8 @@ enum err trims_find_first(struct events *events, uint32_t partition, const struc
 /* --- streams.c --- */
 void streams_on_request(struct events *events, uint32_t link, const struct msg_streams_req *req);
 void streams_release(struct events *events);
+/* A part of the log is lost with its index: no list or search of all streams can be complete. */
+bool streams_may_lack(const struct events *events);
 
 /* --- for query.h, and other reads --- */
 /* Without a quorum in sight for long: answers are marked as stale. */

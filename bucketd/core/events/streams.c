@@ -17,7 +17,6 @@ struct list_request {
     uint8_t pattern[STREAM_PATTERN_LEN_MAX];
 };
 
-static bool is_whole(const struct events *events);
 static void fail_damaged(struct events *events, uint32_t link, uint64_t req_id);
 static void start_walk(struct events *events);
 static void on_walked(void *ctx, enum err err);
@@ -39,7 +38,7 @@ void streams_on_request(struct events *events, uint32_t link, const struct msg_s
                      STREAM_HASH_BITS);
         return;
     }
-    if (!is_whole(events)) {
+    if (streams_may_lack(events)) {
         fail_damaged(events, link, req->req_id);
         return;
     }
@@ -68,10 +67,9 @@ void streams_release(struct events *events)
     buf_release(&events->lists.waiting);
 }
 
-/* Where streams are missing another replica has them; without one it shows what there is. */
-static bool is_whole(const struct events *events)
+bool streams_may_lack(const struct events *events)
 {
-    return raft_is_alone(events->raft) || !events->segments->holed;
+    return events->segments->holed || commit_is_end_unknown(&events->partitions);
 }
 
 static void fail_damaged(struct events *events, uint32_t link, uint64_t req_id)
@@ -110,7 +108,7 @@ static void on_walked(void *ctx, enum err err)
     for (size_t at = 0; at < waiting.len; at += sizeof(struct list_request)) {
         struct list_request request;
         memcpy(&request, waiting.ptr + at, sizeof request);
-        if (err != ERR_OK || !is_whole(events))
+        if (err != ERR_OK || streams_may_lack(events))
             fail_damaged(events, request.link, request.req_id);
         else if (!(current || at < asked) || !answer(events, &request))
             buf_append(&lists->waiting, &request, sizeof request);

@@ -88,20 +88,24 @@ enum err postings_next_sequence(struct scans *scans, uint32_t part, uint32_t slo
 }
 
 /* Finds the next part that has events of the partition, which may have been idle for many segments.
- * The segment's checkpoint gives the partition's next sequence, and that is looked up. If this
- * fails, the result is simply the next part. */
+ * The segment's checkpoint gives the partition's next sequence, and that is looked up. Its CRC
+ * isn't checked, so the event before that sequence must prove that the skipped parts have none. If
+ * anything fails, the result is simply the next part. */
 static enum err guess_next_part(struct scans *scans, uint32_t part, uint32_t partition,
                                 uint32_t *ret_part)
 {
     struct segments *segments = scans->segments;
+    const uint64_t end = wal_next_seq(scans->wal, partition);
     uint64_t sequence;
-    uint32_t found = segments->count;
+    uint32_t found = segments->count, before = 0;
     enum err err = segments_start(segments, segments->list[part].number, partition, &sequence);
-    if (err == ERR_OK && sequence < wal_next_seq(scans->wal, partition))
+    if (err == ERR_OK && sequence < end)
         err = find_part(scans, partition, sequence, &found);
+    if (err == ERR_OK && found > part + 1 && sequence > 0 && end > 0)
+        err = find_part(scans, partition, min_u64(sequence, end) - 1, &before);
     if (err == ERR_AGAIN || err == ERR_CHANGED)
         return err;
-    *ret_part = err == ERR_OK && found > part ? found : part + 1;
+    *ret_part = err == ERR_OK && found > part && before <= part ? found : part + 1;
     return ERR_OK;
 }
 

@@ -169,8 +169,7 @@ static void take_turn(struct searches *searches, struct search *search)
 static enum err step(struct searches *searches, struct search *search, struct backwards_event *next)
 {
     struct events *events = searches->events;
-    /* Another replica has the events that are missing here. A sole replica shows what it has. */
-    if (events->segments->holed && !raft_is_alone(events->raft))
+    if (streams_may_lack(events))
         return ERR_CORRUPT;
     if (search->has_begun && search->layout != events->scans.layout)
         return ERR_CHANGED;
@@ -179,6 +178,8 @@ static enum err step(struct searches *searches, struct search *search, struct ba
     enum err err = search->has_begun ? ERR_OK : find_start(events, search);
     if (err == ERR_OK)
         err = backwards_find(&events->scans, search->at, next);
+    if (streams_may_lack(events)) /* Rebuilding an index may just have found a hole. */
+        return ERR_CORRUPT;
     if (err != ERR_OK)
         return err;
     search->has_begun = true;
