@@ -144,7 +144,8 @@ void plan_on_versions(struct plan *plan, struct version_page *page, const char *
     struct version_proof *proof = &plan->versions;
     const struct version_rules rules = {folder, &plan->listing, plan->config.in_flight_ms_max,
                                         proof->proven_idx};
-    enum scan_state state = needs_versions(plan) ? SCAN_BLOCKED : SCAN_DONE;
+    /* A refusal doesn't make a version go that the scan has seen. */
+    enum scan_state state = needs_versions(plan) || proof->is_blocked ? SCAN_BLOCKED : SCAN_DONE;
     uint64_t deletions = 0;
     if (proof->scan.idx == 0) /* The scan was given up meanwhile. */
         return;

@@ -41,9 +41,14 @@ static struct local_segment *segment_at(const struct local_log *log, size_t numb
     return &BUF_ITEMS(struct local_segment, &log->segments)[number];
 }
 
+/* A segment that can't be read may lack its `after`, so the result can be too high. */
 static uint64_t end_of(const struct local_log *log, size_t number)
 {
-    return number + 1 < count_of(log) ? segment_at(log, number + 1)->after : UINT64_MAX;
+    while (++number < count_of(log)) {
+        if (segment_at(log, number)->stamp != 0)
+            return segment_at(log, number)->after;
+    }
+    return UINT64_MAX;
 }
 
 /* Returns the number of the segment that has the entry after idx. */

@@ -223,7 +223,8 @@ static enum err list(struct storage *storage, const char *folder, storage_each_f
 }
 
 /* Asks whether the bucket keeps old versions. Those made before versioning was suspended stay, so
- * any status counts as yes. A server that doesn't implement the request (501) keeps none. */
+ * any status counts as yes. A server that doesn't implement the request (501), or takes it for a
+ * plain listing, keeps none. */
 static enum err ask_versioning(struct storage *storage, enum archive_wait *ret_kept)
 {
     struct s3 *s3 = (struct s3 *)storage;
@@ -234,7 +235,9 @@ static enum err ask_versioning(struct storage *storage, enum archive_wait *ret_k
         *ret_kept = ARCHIVE_WAIT_NONE;
     else if (err == ERR_AGAIN)
         return err;
-    else if (err != ERR_OK || !reply_parse(buf_span(&s3->xml), &reply))
+    else if (err != ERR_OK || !reply_parse(buf_span(&s3->xml), &reply) ||
+             (strstr(reply.root, "Versioning") == NULL &&
+              strcmp(reply.root, "ListBucketResult") != 0))
         *ret_kept = ARCHIVE_WAIT_DENIED;
     else
         *ret_kept = reply.status[0] != '\0' ? ARCHIVE_WAIT_VERSIONING : ARCHIVE_WAIT_NONE;

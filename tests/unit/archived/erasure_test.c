@@ -203,6 +203,23 @@ START_TEST(keeps_ms_is_believed_if_the_storage_lists_no_versions)
 }
 END_TEST
 
+START_TEST(a_refusal_does_not_undo_what_a_scan_has_seen)
+{
+    plan.config.keeps_ms = 7000;
+    begin_proof(40, ARCHIVE_WAIT_NONE);
+    mark(BEGIN(MAINTENANCE, "mark 40"));
+    now_ms = EXPECT(MAINTENANCE, "wait 7000").until_ms;
+    show_versions(BEGIN(MAINTENANCE, "list versions"), page_with((struct version){0}));
+    for (unsigned i = 0; i < 2; i++) {
+        ASSERT_STATUS(0, ARCHIVE_WAIT_EXPIRY);
+        now_ms = EXPECT(MAINTENANCE, "wait 300000").until_ms;
+        show_versions(BEGIN(MAINTENANCE, "list versions"),
+                      (struct version_page){.is_refused = true});
+    }
+    ASSERT_STATUS(0, ARCHIVE_WAIT_EXPIRY);
+}
+END_TEST
+
 /* A scan pauses 300 ms for each delete marker that it passes. The last wait is the rest of the hour
  * between listings. */
 START_TEST(a_storage_with_versions_must_show_that_they_have_expired)
@@ -272,6 +289,7 @@ int main(void)
     tcase_add_test(tcase, markers_below_the_highest_confirmed_one_go);
     tcase_add_test(tcase, another_generation_stops_the_proof_and_calls_for_a_new_scan);
     tcase_add_test(tcase, keeps_ms_is_believed_if_the_storage_lists_no_versions);
+    tcase_add_test(tcase, a_refusal_does_not_undo_what_a_scan_has_seen);
     tcase_add_loop_test(tcase, a_storage_with_versions_must_show_that_they_have_expired, 0, 2);
     tcase_add_loop_test(tcase, deleting_erased_content_voids_the_scan_at_hand, 0, 2);
     tcase_add_test(tcase, a_late_object_voids_the_proof_also_if_another_node_deletes_it);

@@ -11,6 +11,7 @@ reason. `marks.shown` returns the marks that clients can read."""
 
 import json
 import os
+import shutil
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -83,6 +84,28 @@ def test_a_new_netd_confirms_nothing_that_the_archive_has(start: Start, tmp_path
         with node.client() as client:
             assert max(client.ok("EERASED", PEOPLE[0])["entry"] for _ in range(500)) <= confirmed
     assert 0 in marks_in(tmp_path)
+
+
+def test_a_corrupt_header_hides_no_compaction_of_the_segment_before(start: Start, tmp_path: Path) -> None:
+    """A new archived learns where a segment ends from the front of the next one. The first erasure gives the marks an
+    object that is known to equal the log, and the second must end that knowledge."""
+    url, marks = tmp_path / "archive", Marks(PEOPLE, 100)
+    node = start(archiving(url, undo_ms=0) | QUICK_ERASURE | {"bucket.count": 1, "segment.scrub_bytes_per_s": 0})
+    with node.client() as client:
+        marks.store(client)
+        wait_archived(node)
+        client.pipeline([("EAPPEND", "filler", "Noted", "PAYLOAD", os.urandom(9000))] * 40)
+        wait_archived(node)
+        with open(node.segments()[0][1], "r+b", buffering=0) as file:
+            intact = os.pread(file.fileno(), 5, 0)
+            os.pwrite(file.fileno(), b"wrong", 0)
+            shutil.rmtree(Path(node.dir, "archive"))
+            node.wait_child_replaced("archived", node.kill_child("archived"))
+            for mark in 0, 1:
+                marks.erase(client, [mark])
+                wait_for(f"the archive has dropped mark {mark}", lambda: not marks_in(url) & marks.erased, every=0.1)
+            os.pwrite(file.fileno(), intact, 0)
+    wait_gone(node, url, marks.erased)
 
 
 def test_until_undoes_a_mistaken_deletion(start: Start, tmp_path: Path) -> None:

@@ -244,6 +244,17 @@ def test_erasure(start: Start, server: Server, proxy: Proxy, config: dict[str, A
     assert {mark for key in keys for mark in marks_of(server.ok("GET", f"/{bucket}/{key}"))} == marks.kept()
 
 
+def test_a_gateway_s_page_does_not_say_that_versioning_is_off(
+    start: Start, server: Server, proxy: Proxy, config: dict[str, Any]
+) -> None:
+    def gateway(request: Request) -> Reply | None:
+        return refusal(200, "InternalError") if request.target.endswith("versioning=") else proxy.forward(request)
+
+    with proxy.behaving(gateway):
+        node, _ = erase_some(start, server, config, keeps_versions=True)
+        wait_erasure_blocked(node, "a lifecycle rule must expire them")
+
+
 @pytest.mark.parametrize("keeps_ms", [0, 100])
 def test_gone_waits_for_old_versions(
     start: Start, server: Server, proxy: Proxy, config: dict[str, Any], keeps_ms: int
