@@ -19,6 +19,7 @@ unit_tests = [
   ['archive_erasure', ['archived/erasure_test.c', 'archived/planner.c'], [archive_core_lib]],
   ['archive_dispatch', 'archived/dispatch_test.c', [archive_core_lib]],
   ['archive_shipper', 'archived/shipper_test.c', [archive_core_lib]],
+  ['archive_workers', ['archived/workers_test.c', '../../archived/ship/workers.c'], [archive_core_lib, common_lib]],
   ['archive_cuts', 'archived/cuts_test.c', [archive_core_lib]],
   ['archive_directory', 'archived/directory_test.c', [archive_formats_lib]],
   ['archive_members', ['archived/members_test.c', '../../archived/storage/members.c',
