@@ -334,10 +334,14 @@ static enum MHD_Result get_text(struct webd *webd, struct MHD_Connection *connec
     if (netd == NULL)
         return result;
     size_t len;
-    char *text = netd_event_text(netd, id, of, &len);
-    result = text != NULL ? answer_bytes(connection, MHD_HTTP_OK, "application/octet-stream", text,
-                                         len, NULL)
-                          : answer_error(connection, MHD_HTTP_NOT_FOUND, "there is no such event");
+    char error[256];
+    char *text = netd_event_text(netd, id, of, &len, error);
+    if (text != NULL)
+        result = answer_bytes(connection, MHD_HTTP_OK, "application/octet-stream", text, len, NULL);
+    else if (error[0] != '\0')
+        result = answer_error(connection, MHD_HTTP_SERVICE_UNAVAILABLE, error);
+    else
+        result = answer_error(connection, MHD_HTTP_NOT_FOUND, "there is no such event");
     netd_close(netd);
     return result;
 }
@@ -384,8 +388,11 @@ static enum MHD_Result post_login(struct webd *webd, struct MHD_Connection *conn
         return answer_error(connection, MHD_HTTP_BAD_REQUEST, "expected a user and a password");
     snprintf(login.user, sizeof login.user, "%s", user);
     snprintf(login.password, sizeof login.password, "%s", password);
+    bool is_open = false;
     if (strcmp(user, "default") == 0 && webd->config->network.users_file[0] != '\0' &&
-        !passes(webd, connection, gate_is_near) && netd_is_open(webd->config))
+        !passes(webd, connection, gate_is_near) && !netd_ask_open(webd->config, &is_open))
+        return answer_error(connection, MHD_HTTP_SERVICE_UNAVAILABLE, "netd doesn't answer");
+    if (is_open)
         return answer_error(connection, MHD_HTTP_FORBIDDEN,
                             "the user default has no password: it may only come from the node's "
                             "own machine, as http://localhost");

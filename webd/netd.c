@@ -66,7 +66,7 @@ void netd_close(struct resp_client *netd)
     free(netd);
 }
 
-bool netd_is_open(const struct config *config)
+bool netd_ask_open(const struct config *config, bool *ret_is_open)
 {
     char error[256];
     bool refused;
@@ -74,11 +74,12 @@ bool netd_is_open(const struct config *config)
     struct resp_client *netd = netd_open(config, &(struct login){0}, NETD_S_MAX, error, &refused);
     if (netd == NULL)
         return false;
+    bool known = client_ask(netd, (struct span[]){span_str("ACL"), span_str("WHOAMI")}, 2, &reply);
     /* Who may not even ask this is somebody, too. */
-    bool open = client_ask(netd, (struct span[]){span_str("ACL"), span_str("WHOAMI")}, 2, &reply) &&
-                (client_error_of(reply).len == 0 || client_error_is(reply, "NOPERM"));
+    *ret_is_open = known && (client_error_of(reply).len == 0 || client_error_is(reply, "NOPERM"));
+    known = known && (*ret_is_open || client_error_is(reply, "NOAUTH"));
     netd_close(netd);
-    return open;
+    return known;
 }
 
 bool netd_is_command(const json_t *json)
@@ -112,13 +113,20 @@ bool netd_receive(struct resp_client *netd, struct span *ret_reply)
 }
 
 char *netd_event_text(struct resp_client *netd, const char *event_id, const char *field,
-                      size_t *ret_len)
+                      size_t *ret_len, char ret_error[static 256])
 {
     struct span event;
     struct resp_item value;
     struct buf text = {0};
-    if (!client_ask(netd, (struct span[]){span_str("EGET"), span_str(event_id)}, 2, &event) ||
-        !client_field_of(event, field, &value) || value.type != '$')
+    bool answered =
+        client_ask(netd, (struct span[]){span_str("EGET"), span_str(event_id)}, 2, &event);
+    struct span error = answered ? client_error_of(event) : span_str("netd doesn't answer");
+    bool is_absent =
+        answered && (client_error_is(event, "INVALIDARG") || client_error_is(event, "NOPERM"));
+    ret_error[0] = '\0';
+    if (error.len > 0 && !is_absent)
+        snprintf(ret_error, 256, "%.*s", (int)error.len, (const char *)error.ptr);
+    if (error.len > 0 || !client_field_of(event, field, &value) || value.type != '$')
         return NULL;
     buf_append_span(&text, value.text);
     buf_append_zeros(&text, 1);

@@ -18,16 +18,17 @@
 struct resp_client *netd_open(const struct config *config, const struct login *login,
                               int seconds_max, char ret_error[static 256], bool *ret_refused);
 void netd_close(struct resp_client *netd);
-/* Programs on this machine need no login: the user default has no password. */
-bool netd_is_open(const struct config *config);
+/* Whether programs on this machine need no login: the user default has no password. False: no
+ * answer that tells. */
+bool netd_ask_open(const struct config *config, bool *ret_is_open);
 /* command: one that netd_is_command. Several may be sent before their replies are received. */
 void netd_send(struct resp_client *netd, const json_t *command);
 /* The reply is valid until the next one. False: it didn't come in time, and no later one will. */
 bool netd_receive(struct resp_client *netd, struct span *ret_reply);
 /* All bytes of an event's `field`, payload or metadata; the caller frees them. NULL: no such event,
- * or no answer. */
+ * or, if *ret_error isn't empty, no answer. */
 char *netd_event_text(struct resp_client *netd, const char *event_id, const char *field,
-                      size_t *ret_len);
+                      size_t *ret_len, char ret_error[static 256]);
 /* Whether positions are on, without turning them on. False: no answer. */
 bool netd_ask_positions(struct resp_client *netd, bool *ret_on);
 /* An array of up to 64 texts. */

@@ -81,14 +81,15 @@ void accounts_take_over(struct clients *clients, struct users *users)
     accounts->users = users;
     uint64_t ended = 0;
     for (struct client *client = clients->first; client != NULL; client = client->next) {
-        if (client->account == NULL || client->closing)
+        const bool is_former = client->waits_for_former && client->replies.blocked > 0;
+        if ((client->account == NULL && !is_former) || client->closing)
             continue;
-        struct user *now = users_find(users, span_str(client->account->name));
-        if (user_keeps(client->account, client->account_mark, now)) {
+        struct user *now = is_former ? NULL : users_find(users, span_str(client->account->name));
+        if (!is_former && user_keeps(client->account, client->account_mark, now)) {
             account_set(client, now, client->account_mark);
-        } else if (!client->no_more) {
+        } else { /* Even after QUIT, a blocked read keeps a connection and its subscriptions. */
+            ended += !client->no_more;
             end(client);
-            ended++;
         }
     }
     if (before != NULL)

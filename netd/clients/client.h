@@ -61,6 +61,7 @@ struct client {
     struct stranger stranger;
     uint32_t stranger_commands;
     uint64_t stranger_bytes; /* read from it */
+    bool waits_for_former;   /* a blocked read may have begun with an earlier user's rights */
     bool no_more;            /* take no further requests: QUIT, protocol error, end of input */
     bool input_done;         /* no whole request is left in the reader */
     bool end_of_input;

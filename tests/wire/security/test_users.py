@@ -297,6 +297,19 @@ def test_only_those_end_who_lose_a_right(users: Callable[..., Users], goal: Call
         assert admin.ok("PING") == b"PONG"
 
 
+@pytest.mark.parametrize("then", [["QUIT"], ["AUTH", "other", "x"]], ids=lambda words: words[0])
+def test_a_blocked_read_keeps_no_removed_user_connected(users: Callable[..., Users], then: list[str]) -> None:
+    """The command runs at once, but its reply waits behind the read."""
+    other = "user other on nopass +ping\n"
+    ours = users(f"user reader on nopass %R~order-* +@all\n{other}")
+    with ours.client("reader", "x") as client, ours.client() as admin:
+        client.ok("ESUB", "order-1", "FROM", 0)
+        client.sock.sendall(encode("XREAD", "BLOCK", 0, "STREAMS", "order-2", "$") + encode(*then))
+        wait_for("the read blocks", lambda: b"blocked_clients:1\r" in admin.ok("INFO", "clients"))
+        ours.change(other)
+        assert client.closed()
+
+
 def test_subscriptions_end_with_the_login_that_began_them(users: Callable[..., Users]) -> None:
     """Otherwise a subscription would keep its user's permissions on a connection that now is another user's."""
     ours = users("user reader on nopass %R~order-* +@all\nuser other on nopass +ping\n")

@@ -7,7 +7,10 @@ The console's process, webd, runs a browser's commands as a client of netd, the 
 It needs the permission for ECLUSTER, and otherwise only names what is missing."""
 
 import json
+import os
+import signal
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import pytest
@@ -15,6 +18,7 @@ from shared.console import JSON, Web, console_is_ready, log_in
 from shared.other_machine import second_address
 from shared.users import write_users
 from support.node import Node, wait_for
+from support.resp import Client, as_dict
 
 Console = tuple[Node, int, Path]
 
@@ -66,6 +70,33 @@ def test_the_status_is_only_for_those_who_may_read_all(console: Callable[[str], 
     assert "%R~$all" in json.loads(watched)["status"]["error"] and json.loads(watched)["cluster"]["node_count"] == 1
     write_users(path, "user audit on >two ~order-* +ecluster\n")
     wait_for("the permission has ended", lambda: "%R~$all" in audit.get("/api/watch")[1])
+
+
+@pytest.mark.slow
+def test_a_silent_netd_lets_no_stranger_in_as_default(console: Callable[[str], Console]) -> None:
+    """webd first asks netd whether `default` has a password, and then logs in. netd stays paused for longer than webd
+    waits for the first answer, but not for both."""
+    node, port, _ = console("user default on nopass ~* +@all\n")
+    pid = node.kill_child("netd", signal.SIGSTOP)
+    with ThreadPoolExecutor(1) as pool:
+        login = pool.submit(Web(port).post, "/api/login", {"user": "default", "password": "x"}, source=second_address())
+        wait([login], timeout=7)
+        os.kill(pid, signal.SIGCONT)
+        assert login.result()[0] in (403, 503)
+
+
+@pytest.mark.slow
+def test_a_text_that_can_not_be_read_is_not_called_missing(console: Callable[[str], Console]) -> None:
+    node, port, _ = console("user reader on >one ~* +@all\n")
+    web = log_in(port, "reader", "one")
+    with Client(node.port) as client:
+        client.ok("AUTH", "reader", "one")
+        path = f"/api/text?event={as_dict(client.ok('EAPPEND', 'order-1', 'E'))['event_id'].decode()}&of=payload"
+    assert web.get(path)[0] == 200
+    pid = node.kill_child(0, signal.SIGSTOP)
+    status = web.get(path)[0]
+    os.kill(pid, signal.SIGCONT)
+    assert status == 503
 
 
 def test_default_without_password_is_for_this_machine(console: Callable[[str], Console]) -> None:
