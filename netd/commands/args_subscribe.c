@@ -196,45 +196,62 @@ static void collapse_streams(struct subscribe_args *subscribe)
 
 /* One entry of a MAP. */
 struct map_start {
-    struct span name;
-    uint64_t position;
+    struct stream_source_args of;
     const struct resp_arg *arg;
 };
 
-/* Of several entries with one name the last one given comes first. */
-static int compare_starts(const void *left, const void *right)
+typedef int stream_order(const void *left, const void *right);
+
+static int compare_stream_names(const void *left, const void *right)
+{
+    const struct stream_source_args *a = left, *b = right;
+    return compare_names(a->stream, b->stream);
+}
+
+/* Of several entries that are equal in *order, the last one given comes first. */
+static int compare_starts(const void *left, const void *right, void *order)
 {
     const struct map_start *a = left, *b = right;
-    int order = compare_names(a->name, b->name);
-    return order != 0 ? order : a->arg > b->arg ? -1 : 1;
+    int result = (*(stream_order **)order)(&a->of, &b->of);
+    return result != 0 ? result : a->arg > b->arg ? -1 : 1;
 }
 
 /* Streams and entries are in the same order, so that one walk over both finds each stream's start.
- * False: a stream has no entry, while an entry has no stream. */
-static bool apply_map(struct subscribe_args *subscribe, const struct tail_args *tail)
+ * Returns how many streams have one. */
+static uint32_t apply_starts(struct subscribe_args *subscribe, struct map_start *starts,
+                             uint32_t count, stream_order *order)
 {
     uint32_t applied = 0;
+    qsort_r(starts, count, sizeof *starts, compare_starts, &order);
+    for (uint32_t i = 0, m = 0; i < subscribe->count; i++) {
+        struct stream_source_args *stream = &subscribe->streams[i];
+        while (m < count && order(&starts[m].of, stream) < 0)
+            m++;
+        if (m < count && order(&starts[m].of, stream) == 0) {
+            stream->start = starts[m].of.start;
+            applied++;
+        }
+    }
+    return applied;
+}
+
+/* An entry with a stream's name and partition key goes before one with only its name. False: a
+ * stream has no entry, while an entry has no stream. */
+static bool apply_map(struct subscribe_args *subscribe, const struct tail_args *tail)
+{
     if (tail->map_count == 0)
         return true;
     struct map_start *starts = calloc(tail->map_count, sizeof *starts);
     ASSERT(starts != NULL);
     for (uint32_t m = 0; m < tail->map_count; m++) {
+        struct stream_source_args *of = &starts[m].of;
         starts[m].arg = &tail->map[m];
-        bool valid = map_entry(starts[m].arg, &starts[m].name, &starts[m].position);
+        bool valid = map_entry(starts[m].arg, &of->stream, &of->start.position);
         ASSERT(valid);
-        struct uuid key;
-        stream_name_parse(starts[m].name, &key, &starts[m].name);
+        stream_name_parse(of->stream, &of->key, &of->stream);
     }
-    qsort(starts, tail->map_count, sizeof *starts, compare_starts);
-    for (uint32_t i = 0, m = 0; i < subscribe->count; i++) {
-        struct stream_source_args *stream = &subscribe->streams[i];
-        while (m < tail->map_count && compare_names(starts[m].name, stream->stream) < 0)
-            m++;
-        if (m < tail->map_count && compare_names(starts[m].name, stream->stream) == 0) {
-            stream->start = (struct start_args){.position = starts[m].position};
-            applied++;
-        }
-    }
+    uint32_t applied = apply_starts(subscribe, starts, tail->map_count, compare_stream_names);
+    (void)apply_starts(subscribe, starts, tail->map_count, compare_streams);
     free(starts);
     return applied >= min_u64(subscribe->count, tail->map_count);
 }

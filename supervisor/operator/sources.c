@@ -261,9 +261,9 @@ static uint32_t add_map(const struct sources *sources, struct buf *command)
     return 1 + named;
 }
 
-/* Returns a source's start for MAP, which has one for each name of a stream. Where two streams
- * differ only in their partition keys, both begin at the earlier start, and sources_move recognises
- * the events that were printed already. */
+/* Returns a source's start for MAP, of which older nodes take one for each name of a stream. Where
+ * two streams differ only in their partition keys, both begin at the earlier start, and
+ * sources_move recognises the events that were printed already. */
 static uint64_t start_of(const struct sources *sources, const struct source *source)
 {
     uint64_t start = source->next;
