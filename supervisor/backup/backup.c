@@ -64,6 +64,7 @@ static bool make(struct backup *backup);
 static bool make_whole(struct backup *backup, char part[static 4096]);
 static void forget_attempt(struct backup *backup);
 static bool find_points(struct backup *backup);
+static void add_idle_buckets(struct backup *backup);
 static bool ask_node(struct backup *backup);
 static bool is_assigned_replicas(const struct meta *meta);
 static bool make_part(struct backup *backup, const char *part, const char *earlier);
@@ -204,12 +205,26 @@ static bool find_points(struct backup *backup)
         backup->begun_ms = backup->original.begun_ms;
     const struct meta *meta = backup->meta;
     bool alone = min_u64(meta->node_count, meta->replication_factor) == 1 && !meta->listed;
+    if (alone && !backup->offline)
+        add_idle_buckets(backup);
     for (size_t i = 0; i < backup->points.count && alone && !guessed; i++) {
         struct point *point = &backup->points.list[i];
         if (point->kind == POINT_UNSURE && !choice_of(&backup->original, point->bucket).may_lag)
             point->kind = POINT_FILES;
     }
     return true;
+}
+
+/* With bucket.ids, a single node may have logs that it doesn't run. */
+static void add_idle_buckets(struct backup *backup)
+{
+    bool runs[BUCKET_COUNT_MAX] = {false};
+    for (size_t i = 0; i < backup->points.count; i++)
+        runs[backup->points.list[i].bucket] = true;
+    for (uint32_t bucket = 0; bucket < backup->meta->bucket_count; bucket++) {
+        if (!runs[bucket] && meta_had_log(backup->meta, bucket))
+            points_add(&backup->points, &(struct point){.bucket = bucket, .kind = POINT_FILES});
+    }
 }
 
 static bool ask_node(struct backup *backup)
@@ -393,12 +408,16 @@ static json_t *find_warnings(const struct point *point, const struct copied *cop
 }
 
 /* Only the files of a node without other replicas make a complete backup. They are the whole store,
- * so they are a cut at its last event. */
+ * so they are a cut at its last event. The copy of a backup is a cut only if that is one. */
 static void align_offline(struct backup *backup)
 {
     struct alignment *alignment = &backup->alignment;
-    alignment->position = backup->incomplete ? 0 : backup->reached;
-    alignment->why_not = backup->incomplete ? "it is incomplete" : "no position is stored";
+    const bool was_uncut =
+        backup->has_original && json_object_get(backup->original.facts, "position") == NULL;
+    alignment->position = backup->incomplete || was_uncut ? 0 : backup->reached;
+    alignment->why_not = backup->incomplete ? "it is incomplete"
+                         : was_uncut        ? "the original is none"
+                                            : "no position is stored";
 }
 
 /* SHA256SUMS comes last: only with it a copy is whole. */

@@ -92,15 +92,14 @@ static bool choose(struct restore *restore)
 }
 
 /* Returns true if the bucket should have a log. A single node may have been told to run only some
- * buckets, so its complete backup may rightly lack one. A cluster, which has several nodes or a
- * membership list (`listed`), always has all. */
+ * buckets, so its backup may rightly lack one that has never run. A cluster, which has several
+ * nodes or a membership list (`listed`), always has all. */
 static bool is_expected(const struct restore *restore, uint32_t bucket)
 {
     for (size_t i = 0; i < restore->count; i++) {
         const struct source *source = &restore->sources[i];
-        bool incomplete = json_is_true(json_object_get(source->facts, "incomplete"));
         if (source->meta->node_count > 1 || source->meta->listed ||
-            (incomplete && meta_had_log(source->meta, bucket)))
+            meta_had_log(source->meta, bucket))
             return true;
     }
     return false;

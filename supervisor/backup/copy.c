@@ -155,15 +155,17 @@ static bool copy_log(struct bucket_copy *bucket)
     bool is_inferred = false;
     const bool is_backup =
         access(layout_path(bucket->copy->from, DATADIR_BACKUP_FILE).text, F_OK) == 0;
-    const bool recorded =
-        !is_backup && wal_newest_find(bucket->from, &salt, &record, &is_inferred) == ERR_OK;
+    const enum err found =
+        is_backup ? ERR_NOTFOUND : wal_newest_find(bucket->from, &salt, &record, &is_inferred);
+    const bool recorded = found == ERR_OK;
     enum err err = bucket->from->ops->list(bucket->from, "segments", on_segment_name, &listing);
     if (err != ERR_OK && err != ERR_NOTFOUND) {
         fprintf(stderr, "sierradb: %s/segments: %s\n",
                 layout_bucket(bucket->copy->from, bucket->point->bucket).text, err_text(err));
         return false;
     }
-    bucket->done.end_lost = recorded && record.segment >= listing.count;
+    /* After an I/O error nothing tells where the log ends, and the listing may lack a segment. */
+    bucket->done.end_lost = recorded ? record.segment >= listing.count : found == ERR_IO;
     if (listing.count == 0)
         return true;
     while (listing.count > 1 && begins_behind_point(bucket, listing.count - 1))

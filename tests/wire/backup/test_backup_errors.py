@@ -18,6 +18,7 @@ import pytest
 from shared.data_files import flip
 from support import ids
 from support.archive import QUICK, wait_archived
+from support.node import wait_for
 from support.timing import DEADLINE_S
 
 CONFIG = {"segment.size_bytes": 131072, "bucket.count": 2, "partition.count": 2, "segment.compression": False,
@@ -111,6 +112,39 @@ def test_a_backup_fails_or_is_complete(node, tmp_path):
     words = ["backup", folder, "-d", node.dir, "--offline", "--rate", "0"]
     for call, done in failing_runs(node, f"{LOOKUPS},getdents64", words, folder):
         assert done.returncode == 1 or count_events(folder) == EVENTS, call
+
+
+@pytest.mark.parametrize("name", ["0000000002/data.evts", "0000000002", "newest"])
+def test_a_file_that_no_call_can_reach_makes_no_complete_backup(node, tmp_path, name):
+    """As with a bad inode, opening the file fails, and so does asking whether it exists."""
+    source = shutil.copytree(node.dir, tmp_path / "data", ignore=shutil.ignore_patterns("run"))
+    path = source / "buckets/00000/segments" / name
+    path.rename(tmp_path / "away")
+    path.symlink_to(path.name)
+    assert "incomplete" in back_up(node, source, tmp_path / "backups", status=1).name
+
+
+@pytest.mark.slow
+def test_a_backup_has_the_buckets_that_a_node_does_not_run(start, node, tmp_path):
+    partial = start(CONFIG | {"bucket.ids": "0"}, wait=None)
+    shutil.copytree(node.dir, partial.dir, ignore=shutil.ignore_patterns("run"))
+    partial.start(wait=False)
+    wait_for("a backup", lambda: partial.cli("backup", str(tmp_path), "-d", partial.dir, check=False).returncode == 0)
+    restored = start(CONFIG, wait=None)
+    restored.cli("restore", str(max(tmp_path.glob("2*-node0"))), "-d", restored.dir)
+    assert count_events(Path(restored.dir)) == EVENTS
+
+
+@pytest.mark.parametrize("is_cut", [True, False])
+def test_a_rescued_backup_is_a_cut_only_if_it_was_one(node, backup, tmp_path, is_cut):
+    source = shutil.copytree(backup, tmp_path / backup.name)
+    facts = json.loads((source / "backup.json").read_text())
+    if not is_cut:
+        del facts["position"]
+        (source / "backup.json").write_text(json.dumps(facts))
+        write_sums(source)
+    rescued = back_up(node, source, tmp_path / "rescued")
+    assert json.loads((rescued / "backup.json").read_text()).get("position") == facts.get("position")
 
 
 @pytest.mark.slow
