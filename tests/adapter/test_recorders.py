@@ -289,6 +289,28 @@ def test_an_older_server_is_named(proxy):
         Bank()
 
 
+@pytest.mark.parametrize("erases_in", ["insert_events", "_try_insert"])
+def test_no_snapshot_brings_an_erased_aggregate_back(monkeypatch, erases_in):
+    """The erasure comes after the aggregate was loaded: before the recorder has begun, or just before it appends."""
+    bank, account = Bank(), Account()
+    bank.save(account)
+    insert = getattr(bank.snapshots.recorder, erases_in)
+    monkeypatch.setattr(bank.snapshots.recorder, erases_in, lambda it: bank.recorder.erase(account.id) or insert(it))
+    bank.take_snapshot(account.id)
+    with pytest.raises(AggregateNotFoundError):
+        bank.repository.get(account.id)
+
+
+def test_a_late_copy_of_an_erasure_takes_no_newer_event(proxy):
+    recorder, id = Bank().recorder, uuid4()
+    recorder.insert_events([StoredEvent(id, 1, "topic", b"old")])
+    proxy.hold_back = "EERASE"
+    recorder.erase(id)
+    recorder.insert_events([again := StoredEvent(id, 1, "topic", b"new")])
+    proxy.deliver_late()
+    assert recorder.select_events(id) == [again] and "DEL" not in proxy.commands
+
+
 def test_a_view_of_another_database_is_explained():
     with pytest.raises(InfrastructureFactoryError, match="BANK_PERSISTENCE_MODULE"):
         Bank().factory.tracking_recorder(POPOTrackingRecorder)

@@ -12,8 +12,9 @@ from uuid import UUID
 
 from eventsourcing import persistence
 
-from ._sierradb import Client, ConflictError, RefusedError, UnavailableError, UnknownOutcomeError, keys
+from ._sierradb import Client, ConflictError, RefusedError, UnavailableError, UnknownOutcomeError, erasing, keys
 from ._sierradb.effects import Command
+from ._sierradb.nodes import as_map
 
 # The type of the placeholder that an erased event leaves.
 ERASED = b"$erased"
@@ -51,6 +52,22 @@ class Datastore:
         """Sends one pipeline, and again after a temporary error, so each append needs an idempotency key."""
         with self.errors():
             return self.client.execute(*commands)
+
+    def erase(self, stream: str) -> None:
+        """Erases the events that the stream has now, so that a late copy of the request takes no newer ones."""
+        with self.errors():
+            self.client.run(erasing.erase_page(self.client._session, stream, None))
+
+    def is_erased(self, stream: str) -> bool:
+        """Tells whether an erasure has left the stream empty. Servers before 0.5 can't tell."""
+        with self.errors():
+            try:
+                state = as_map(self.client.execute(["ESCAN", stream, "+", "-", "STATE", "COUNT", 0])[0])
+            except RefusedError as error:
+                if error.code not in ("INVALIDARG", "UPGRADE"):
+                    raise
+                return False
+        return bool(state[b"start"] == b"deleted" and state[b"last"] is None)
 
     @contextmanager
     def errors(self) -> Iterator[None]:

@@ -71,7 +71,7 @@ class SierraDBAggregateRecorder(SierraDBRecorder, AggregateRecorder):
         """Erases an aggregate's events and snapshots. The snapshots go first, as one alone would still be loaded."""
         snapshots, events = (self.datastore.stream(kind, originator_id) for kind in ("snapshot", "aggregate"))
         for stream in snapshots, events, snapshots:  # a save may have taken another meanwhile
-            self.datastore.execute(["DEL", stream])
+            self.datastore.erase(stream)
 
     def _new_events(self, stored_events: Sequence[StoredEvent], **kwargs: Any) -> list[NewEvent]:
         return [
@@ -93,9 +93,16 @@ class SierraDBSnapshotRecorder(SierraDBAggregateRecorder):
     kind = "snapshot"
 
     def insert_events(self, stored_events: Sequence[StoredEvent], **kwargs: Any) -> None:
-        for snapshot in self._new_events(stored_events):
+        """An aggregate may be erased after its snapshot was taken. The second check covers an erasure that ends while
+        the snapshot is on its way."""
+        for stored, snapshot in zip(stored_events, self._new_events(stored_events), strict=True):
+            aggregate = self.datastore.stream("aggregate", stored.originator_id)
+            if self.datastore.is_erased(aggregate):
+                continue
             while not self._try_insert(snapshot):
                 pass
+            if self.datastore.is_erased(aggregate):
+                self.datastore.erase(snapshot.stream)
 
     def _try_insert(self, snapshot: NewEvent) -> bool:
         """Returns False if the append must be repeated, because an older snapshot was stored meanwhile."""

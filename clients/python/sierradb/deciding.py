@@ -153,9 +153,10 @@ class Submission:
         """Commits a command that has a scope, and also requires that its marker is empty.
 
         An earlier version of the application may have left a marker. The check is dropped if the user has no right to
-        markers."""
+        markers. That is remembered for the scope's category only, because a user may have the right for others."""
         session, deadline, expected = self._session, self._decision.deadline, commit.expected
-        if is_too_long(marker) or not session.offers("markers"):
+        feature = f"markers of {str(self._scope).partition('-')[0]}"
+        if is_too_long(marker) or not session.offers(feature):
             return Outcome([], *(yield from commit.send(session, deadline)))
         try:
             commit.expected = {marker: None, **expected}
@@ -165,7 +166,7 @@ class Submission:
                 raise
         commit.expected = expected
         outcome = Outcome([], *(yield from commit.send(session, deadline)))
-        session.note_lack("markers")
+        session.note_lack(feature)
         return outcome
 
     def _store(self, commit: Commit, marker: str | None) -> Operation[Outcome]:

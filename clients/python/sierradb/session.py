@@ -71,6 +71,8 @@ UNSUPPORTED = re.compile(
 )
 # After such a refusal, callers take the older path, their fallback without the feature, for this long.
 OLDER_S = 60.0
+# Some features are named after the application's streams, so all refusals are forgotten at this many.
+LACKS_MAX = 1000
 # Once a node has answered a ping, each further one gets only this long.
 FURTHER_PING_S = 2.0
 TLS_MISTAKES = ssl.SSLCertVerificationError, FileNotFoundError, IsADirectoryError
@@ -178,10 +180,13 @@ class Session:
 
     def offers(self, feature: str) -> bool:
         """Tells whether to try a feature: True unless the server has refused it in the last OLDER_S."""
-        return feature not in self._lacking or time.monotonic() >= self._lacking[feature]
+        until = self._lacking.get(feature)
+        return until is None or time.monotonic() >= until
 
     def note_lack(self, feature: str) -> None:
         """Records that the server has refused a feature."""
+        if len(self._lacking) >= LACKS_MAX:
+            self._lacking = {}
         self._lacking[feature] = time.monotonic() + OLDER_S
 
     def deadline(self) -> float:

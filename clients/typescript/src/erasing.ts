@@ -17,6 +17,8 @@ import type { Session } from "./session.js";
 import { now, sleepUntil } from "./waiting.js";
 
 const POLL_MS_MIN = 50;
+/** Stands for a receipt that the user may not look up. It is above all others, so it outlasts any sum of erasures. */
+const UNKNOWN_RECEIPT = Number.MAX_SAFE_INTEGER;
 const POLL_MS_MAX = 10_000;
 const PERMISSION_ADVICE =
   "beside each pattern NAME, deletion.streams needs folded-NAME, and the user needs ~folded-NAME";
@@ -119,8 +121,7 @@ async function earlierReceipt(session: Session, stream: string, signal?: AbortSi
     return await lastReceipt(session, partition, signal);
   } catch (error) {
     if (!(error instanceof RefusedError && error.code === "NOPERM")) throw error;
-    session.warnOnce("a wait doesn't cover events that were erased before: the user needs EERASED and %R~$deletions-*");
-    return 0;
+    return UNKNOWN_RECEIPT;
   }
 }
 
@@ -201,7 +202,7 @@ async function hasContent(session: Session, stream: string, version: number, sig
   return event?.version === version && event.type !== "$erased";
 }
 
-/** Resolves to false on timeout. For a bare stream, it waits for the last erasure in that stream's partition. */
+/** Resolves to false on timeout. Without a receipt, it waits for the last erasure in the stream's partition. */
 export async function waitUntilGone(
   session: Session,
   erased: (Erased | string)[],
@@ -211,9 +212,10 @@ export async function waitUntilGone(
   const until = now() + atLeast(0, "timeoutMs", timeoutMs);
   const progress = async (stream: string) =>
     asMap<{ partition: number; entry: number }>(await session.ask(["EERASED", stream], { signal }));
-  const wanted: Omit<Erased, "count">[] = erased.filter((one) => typeof one !== "string");
+  const all = erased.map((one) => (typeof one === "string" ? { stream: one, receipt: UNKNOWN_RECEIPT } : one));
+  const wanted = all.filter((one) => one.receipt !== UNKNOWN_RECEIPT);
   const searched = new Set<number>();
-  for (const stream of erased.filter((one) => typeof one === "string")) {
+  for (const { stream } of all.filter((one) => one.receipt === UNKNOWN_RECEIPT)) {
     const { partition } = await progress(stream);
     if (!searched.has(partition)) wanted.push({ stream, receipt: await lastReceipt(session, partition, signal) });
     searched.add(partition);

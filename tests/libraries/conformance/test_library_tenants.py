@@ -112,6 +112,16 @@ def test_a_user_can_do_all_that_the_manual_says(connect, url, user, name):
     assert not list(db.read(snapshots_of(stream)))
 
 
+def test_a_wait_fails_if_the_user_may_not_look_up_the_receipt(connect, url, user, name):
+    """The server gives none for events that another call has erased. (Scenario 13.)"""
+    db, stream = connect(url(user)), f"{user.category}-{name}"
+    db.append(*[NewEvent(stream, "Placed")] * 2)
+    db.erase(stream, [0, 1])
+    erased = db.erase(stream, [1])
+    with pytest.raises(RefusedError, match="^NOPERM"):
+        db.wait_until_gone(erased, timeout=0)
+
+
 def test_a_user_reaches_nothing_of_its_neighbour(connect, url, user, name):
     """Each request that names the neighbour's data is refused, and no listing shows it."""
     neighbour = user.neighbour()

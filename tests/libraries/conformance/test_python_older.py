@@ -82,6 +82,21 @@ def test_a_lost_exec_is_not_sent_without_its_watch(db, connect, lossy, name):
     assert proxy.commands[proxy.commands.index("EXEC", proxy.commands.index("EXEC") + 1) + 1] == "UNWATCH"
 
 
+def test_a_refused_marker_turns_off_no_check_in_another_category(connect, lossy, name):
+    """The proxy refuses the cart's first commit, as for a user whose pattern has only the orders' markers."""
+    proxy, url = lossy
+    client, order, cart = connect(url.replace("older:", "wide:"), routes=False), f"order-{name}", f"cart-{name}"
+
+    def pay(view):
+        view.read(order)
+        return NewEvent(order, "Paid")
+
+    client.decide(pay, "form 1")
+    proxy.replies = {"ECOMMIT": [b"-NOPERM by the proxy\r\n"]}
+    client.decide(lambda _: NewEvent(cart, "Filled"), "form 2", scope=cart)
+    assert client.decide(pay, "form 1", scope=order).is_repeat
+
+
 @pytest.mark.parametrize("first", ["older", "wide"])
 @pytest.mark.parametrize("id, marker", VECTORS["python_markers"].items())
 def test_a_marker_counts_on_each_path(connect, store, name, first, id, marker):

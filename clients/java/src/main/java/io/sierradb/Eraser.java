@@ -25,6 +25,12 @@ record Eraser(Session session) {
   /** The event types of the server's deletion log that erase content. A trim doesn't. */
   static final Set<String> ERASURES = Set.of("Erased", "Deleted");
 
+  /**
+   * Stands for a receipt that the user may not look up. It is above all others, so it outlasts any
+   * sum of erasures, and it stays exact in JSON.
+   */
+  private static final long UNKNOWN_RECEIPT = (1L << 53) - 1;
+
   private static final long POLL_MS_MIN = 50;
   private static final long POLL_MS_MAX = 10_000;
   private static final String PERMISSION_ADVICE =
@@ -134,7 +140,8 @@ record Eraser(Session session) {
   boolean waitUntilGone(Collection<Erased> erased, Duration timeout) {
     long until = Time.now() + Checks.millis(0, "timeout", timeout);
     long pauseMs = POLL_MS_MIN;
-    for (Erased one : erased) {
+    for (Erased given : erased) {
+      Erased one = given.receipt() == UNKNOWN_RECEIPT ? lastErasureNear(given.stream()) : given;
       while (session.request("EERASED", one.stream()).send().get("entry").number()
           < one.receipt()) {
         if (Time.now() >= until) {
@@ -230,10 +237,7 @@ record Eraser(Session session) {
       return lastErasureNear(stream).receipt();
     } catch (RefusedException e) {
       e.throwUnless("NOPERM");
-      session.warnOnce(
-          "a wait doesn't cover events that were erased before: the user needs EERASED and"
-              + " %R~$deletions-*");
-      return 0;
+      return UNKNOWN_RECEIPT;
     }
   }
 
