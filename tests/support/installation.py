@@ -9,11 +9,16 @@ from .node import Node, build_dir
 DAEMONS = ("netd", "bucketd", "webd", "archived")
 
 
+def real_build() -> Path:
+    """Returns the build under test, without the script that processors.py puts in netd's place."""
+    return Path(os.environ.get("SIERRADB_REAL_BUILD") or build_dir())
+
+
 def install(folder: Path, build: str | None = None) -> Path:
     """Copies the programs of a build into `folder`, which a node then takes as its `build`."""
     for name in "supervisor/sierradb", *(f"{daemon}/sierradb-{daemon}" for daemon in DAEMONS):
         (folder / name).parent.mkdir(parents=True)
-        shutil.copy(Path(build or build_dir(), name), folder / name)
+        shutil.copy(Path(build or real_build(), name), folder / name)
     return folder
 
 

@@ -35,7 +35,8 @@ def main():
     with tempfile.TemporaryDirectory(prefix="sierradb-processors-") as folder:
         os.chmod(folder, 0o755)  # a test starts a node as another user
         build = build_for(int(sys.argv[1]), os.path.join(folder, "build"))
-        sys.exit(subprocess.run(sys.argv[2:], env={**os.environ, "SIERRADB_BUILD": build}, check=False).returncode)
+        environment = {**os.environ, "SIERRADB_BUILD": build, "SIERRADB_REAL_BUILD": os.path.abspath(build_dir())}
+        sys.exit(subprocess.run(sys.argv[2:], env=environment, check=False).returncode)
 
 
 if __name__ == "__main__":

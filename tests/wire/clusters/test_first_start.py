@@ -23,6 +23,7 @@ from shared.starts import (
     split,
 )
 from support.archive import wait_archived
+from support.installation import install
 from support.node import StartError, build_dir, wait_for
 from support.splits import meta_of
 
@@ -68,12 +69,8 @@ def test_a_peer_that_could_not_be_asked_is_not_taken_for_silent(new, tmp_path):
     """The netd fails. A store that began now would go on beside the peer's, once the program is repaired."""
     node = new.single()
     node.config |= {"network.peers": address_of(new.single()), "node.index": 0}
-    for part, source in {"supervisor/sierradb": None, "bucketd/sierradb-bucketd": None,
-                         "netd/sierradb-netd": "/bin/false"}.items():
-        path = tmp_path / "programs" / part
-        path.parent.mkdir(parents=True)
-        shutil.copy(source or os.path.join(build_dir(), part), path)
-    node.build = str(tmp_path / "programs")
+    node.build = str(install(tmp_path / "programs"))
+    shutil.copy("/bin/false", tmp_path / "programs/netd/sierradb-netd")
     with pytest.raises(StartError, match="failed to ask who runs at network.peers"):
         node.start()
     assert not has_store(node)

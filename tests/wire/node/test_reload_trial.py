@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from shared.old_builds import old_build
-from support.installation import install, replace, running_files, starts
+from support.installation import install, real_build, replace, running_files, starts
 from support.node import ROOT, build_dir, freeze, wait_for
 from support.resp import Error
 from support.timing import DEADLINE_S
@@ -193,7 +193,7 @@ def test_sigusr2_goes_from_the_last_release_to_this_one_and_back(begin, tmp_path
 
     put(old)
     node = begin(build=str(build))
-    for version, source in enumerate((Path(build_dir()), old)):
+    for version, source in enumerate((real_build(), old)):
         with node.client() as client:
             client.ok("EAPPEND", "tea", "Brewed", "EXPECTED_VERSION", version - 1 if version else "empty")
         put(source)
