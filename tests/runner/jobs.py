@@ -17,6 +17,8 @@ FIXED_SEED = 1
 # In a command, `{seed}` stands for the run's seed. The steps' logs name it.
 SEED = "--seed {seed}"
 SEED_AND_PORT = SEED + " --port {port}"
+# These steps start before the others, in this order. They or those that need them would otherwise end the run alone.
+FIRST = ["install", "build", "libraries-node", "adapter-node", "wire", "cluster-1", "cluster-2", "upgrade"]
 TSAN_PROGRAMS = ["link", "shelf", "senders", "threads_test"]
 
 
@@ -31,12 +33,12 @@ def every(seed: int = FIXED_SEED) -> list[Step]:
         for step in job():
             step.job, step.command = name, step.command.replace("{seed}", str(seed))
             found.append(step)
-    return found
+    return sorted(found, key=lambda step: [*map(step.is_named, FIRST), True].index(True))
 
 
 def cluster() -> list[Step]:
     shard = f"tests/cluster/run {SEED_AND_PORT} --shard"
-    return [on(RELEASE, f"cluster-{part}", SCENARIOS, f"{shard} {part}/2", selection=[], minutes=120)
+    return [on(RELEASE, f"cluster-{part}", SCENARIOS, f"{shard} {part}/2", selection=[])
             for part in (1, 2)]
 
 
@@ -58,7 +60,7 @@ def endurance() -> list[Step]:
 def crash() -> list[Step]:
     return [
         # In a fresh clone, these steps first build every released version.
-        *(on(RELEASE, name, SCENARIOS, f"tests/upgrade/run {SEED} --shard {part}/2", minutes=120)
+        *(on(RELEASE, name, SCENARIOS, f"tests/upgrade/run {SEED} --shard {part}/2")
           for part, name in enumerate(("upgrade", "upgrade-2"), 1)),
         on(RELEASE, "crash-kills", SCENARIOS, f"tests/crash/run --cycles 200 {SEED}"),
         on(RELEASE, "crash-restart", SCENARIOS, "tests/crash/restart"),
@@ -135,8 +137,8 @@ def sanitizers2() -> list[Step]:
 def libraries() -> list[Step]:
     return [
         *steps.library_builds(RELEASE),
-        steps.library_tests(RELEASE, "libraries-node", "conformance"),
-        steps.library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'"),
+        steps.library_tests(RELEASE, "libraries-node", "conformance", load=WAITING),
+        steps.library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'", load=WAITING),
         steps.library_tests(RELEASE, "libraries-together", "tests/libraries --ignore tests/libraries/conformance"),
         steps.released_programs(RELEASE),
         on(RELEASE, "libraries-judges", SCENARIOS, "tests/upgrade/run judges --port {port}",
@@ -147,8 +149,8 @@ def libraries() -> list[Step]:
 
 def adapter() -> list[Step]:
     return [
-        steps.adapter("adapter-node", RELEASE),
-        steps.adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'"),
+        steps.adapter("adapter-node", RELEASE, load=WAITING),
+        steps.adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'", load=WAITING),
         Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), load=BACKGROUND),
     ]
 
@@ -202,7 +204,7 @@ def protocols() -> list[Step]:
 def mutations() -> list[Step]:
     """A small draw's share varies by chance, so the seed is fixed: the job notices tests that get weaker."""
     return [Step("mutations", CHECK, "tests/mutations/run --seed 26531 --count 50", needs=("install",),
-                 load=Load.ALONE, minutes=120)]
+                 load=Load.ALONE)]
 
 
 def units() -> list[Step]:
@@ -244,7 +246,7 @@ def containers() -> list[Step]:
         Step("libraries-containers", CASES, f"tests/libraries/containers {PYTEST}", needs=("install",)),
         # The short run, which takes all CPUs and has its own deadlines.
         Step("platforms-ci", SCENARIOS, "tests/platforms/run ci12", needs=("install",), load=Load.ALONE,
-             ports=sum(step.ports for step in steps.short()), minutes=120),
+             ports=sum(step.ports for step in steps.short())),
     ]
 
 

@@ -22,8 +22,11 @@ from . import processes, results
 from .step import ASAN, ROOT, SANITIZERS, Load, Step, Test
 
 BACKGROUND_NICE = 10  # against a busy CPU, such a step gets a tenth of it
+HUNG_S = 2 * 3600
 # A background step may take so many times as long before it counts as hung.
 BACKGROUND_PATIENCE = 5
+# The long tests wait more than the quick ones, for disks, timeouts and restarts, so a CPU carries more of them.
+FULL_LOAD_PER_CPU = 1.5
 CLEANUP_S = 30  # for a step after Ctrl-C
 TAIL_LINES = 40
 
@@ -31,8 +34,9 @@ TAIL_LINES = 40
 class Lanes:
     """Starts each step, in their order, as soon as what it needs has passed and the CPUs can carry it."""
 
-    def __init__(self, steps: list[Step], cpus: int, one_by_one: bool = False) -> None:
+    def __init__(self, steps: list[Step], cpus: int, one_by_one: bool = False, is_full: bool = False) -> None:
         self.steps, self.cpus, self.one_by_one = steps, cpus, one_by_one
+        self.capacity = (FULL_LOAD_PER_CPU if is_full else 1) * cpus + Load.WAITING.value
         self.changed = threading.Condition()
         self.sessions: set[int] = set()  # of the steps that run
 
@@ -70,15 +74,18 @@ class Lanes:
                 self.changed.wait()
 
     def has_room(self, step: Step) -> bool:
-        """Tells whether the step may start now. The loads may exceed the CPUs by that of one waiting step. Background
-        steps have no load of their own, and get one CPU each of those that are left, but at least one runs."""
+        """Tells whether the step may start now. Background steps have no load of their own, and get one CPU each of
+        those that are left, but at least one runs. A step with workers waits only for another large one, because small
+        ones would take each bit of room until the end."""
         running = [each.load for each in self.steps if each.state == "running"]
         if self.one_by_one or Load.ALONE in [step.load, *running]:
             return not running
         busy = sum(min(load.value, self.cpus) for load in running)
         if step.load is Load.BACKGROUND:
             return running.count(Load.BACKGROUND) + 1 <= max(1.0, self.cpus - busy)
-        return busy + min(step.load.value, self.cpus) <= self.cpus + Load.WAITING.value
+        if step.load is Load.WORKERS and {Load.WORKERS, Load.PARALLEL}.isdisjoint(running):
+            return True
+        return busy + min(step.load.value, self.cpus) <= self.capacity
 
     def work(self, step: Step) -> None:
         try:
@@ -132,7 +139,7 @@ class Lanes:
         if in_background:
             lower_session(process.pid)
         end = os.pidfd_open(process.pid)
-        in_time = select.select([end], [], [], 60 * step.minutes * (BACKGROUND_PATIENCE if in_background else 1))[0]
+        in_time = select.select([end], [], [], HUNG_S * (BACKGROUND_PATIENCE if in_background else 1))[0]
         os.close(end)
         if not in_time:
             processes.end([process.pid], signal.SIGKILL)

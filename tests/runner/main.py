@@ -103,7 +103,7 @@ def main() -> int:
         signal.signal(number, signal.default_int_handler)
     begin = time.monotonic()
     try:
-        Lanes(chosen, options.lanes if options.lanes > 1 else usable_cpus(), options.lanes == 1).run()
+        Lanes(chosen, options.lanes if options.lanes > 1 else usable_cpus(), options.lanes == 1, options.full).run()
     except KeyboardInterrupt:
         return 130
     if options.job and time.monotonic() - begin > 60 * JOB_MINUTES_MAX * len(options.job):

@@ -82,7 +82,7 @@ def goals() -> list[Step]:
         on(RELEASE, "crash-supervisor", SCENARIOS, "tests/crash/supervisor"),
         on(RELEASE, "crash-disk-full", SCENARIOS, "tests/crash/disk_full"),
         on(RELEASE, "upgrade", SCENARIOS, "tests/upgrade/run rolling growth"),
-        on(RELEASE, "cluster", SCENARIOS, "tests/cluster/run --port {port}", selection=[], minutes=120),
+        on(RELEASE, "cluster", SCENARIOS, "tests/cluster/run --port {port}", selection=[]),
         large_clusters("--port {port}"),
         on(RELEASE, "clients", CASES, "tests/clients/run --failover"),
         on(RELEASE, "unit-zones", CASES, "env CK_TAP_LOG_FILE_NAME=- build/tests/unit/zones"),
@@ -116,8 +116,8 @@ def large_clusters(options: str) -> Step:
               selection=["catch-up", "grow"])
 
 
-def adapter(name: str, build: str, options: str = "") -> Step:
-    return on(build, name, CASES, f"tests/adapter/run {PYTEST} {options}".rstrip(), selection=[])
+def adapter(name: str, build: str, options: str = "", **more) -> Step:
+    return on(build, name, CASES, f"tests/adapter/run {PYTEST} {options}".rstrip(), selection=[], **more)
 
 
 def library_builds(build: str) -> list[Step]:
@@ -139,9 +139,9 @@ def web_lint() -> Step:
     return Step("web-lint", CHECK, "tests/libraries/build web --lint", needs=("build-typescript",))
 
 
-def library_tests(build: str, name: str, options: str) -> Step:
+def library_tests(build: str, name: str, options: str, **more) -> Step:
     return on(build, name, CASES, f"tests/libraries/check {options} {PYTEST}",
-              needs=tuple(f"build-{language}" for language in LANGUAGES))
+              needs=tuple(f"build-{language}" for language in LANGUAGES), **more)
 
 
 def unit(name: str, build: str, quick: bool = False) -> Step:
