@@ -81,7 +81,7 @@ void accounts_take_over(struct clients *clients, struct users *users)
     accounts->users = users;
     uint64_t ended = 0;
     for (struct client *client = clients->first; client != NULL; client = client->next) {
-        const bool is_former = client->waits_for_former && client->replies.blocked > 0;
+        const bool is_former = client->reads_as_former && client_has_reads(client);
         if ((client->account == NULL && !is_former) || client->closing)
             continue;
         struct user *now = is_former ? NULL : users_find(users, span_str(client->account->name));
@@ -120,11 +120,12 @@ static void log_changes(const struct log *log, const struct users *before, const
         log_info(log, "user.changed", "further=%u", changes - CHANGES_MAX);
 }
 
-/* Ends a connection at once if it waits for events, and otherwise after its last answer. */
+/* Ends a connection at once if it waits for events, and otherwise after its last answer. A queued
+ * read begins only when the client has taken the replies before it, which may be much later. */
 static void end(struct client *client)
 {
     bool follows = client->subscriptions != NULL;
-    if (client->replies.blocked > 0 || (follows && client->replies.first == NULL)) {
+    if (client_has_reads(client) || (follows && client->replies.first == NULL)) {
         client_close(client);
         return;
     }

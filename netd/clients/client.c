@@ -158,6 +158,7 @@ void client_go_on(struct client *client)
     if (client->out_sent == client->replies.out.len) {
         client->out_sent = 0;
         buf_clear(&client->replies.out, OUT_KEEP_BYTES);
+        client->reads_as_former &= client->replies.first != NULL;
         if (client->no_more && client->replies.first == NULL)
             client_close(client);
     } else if (client->out_sent > client->replies.out.len / 2) {
@@ -223,6 +224,11 @@ bool client_is_quiet(const struct client *client)
         return true;
     return (first == NULL || first->asleep) &&
            (unsent(client) == 0 || client->subscriptions != NULL);
+}
+
+bool client_has_reads(const struct client *client)
+{
+    return client->replies.blocked > 0 || client->replies.in_flight[CLASS_READ] > 0;
 }
 
 void client_dismiss(struct client *client)

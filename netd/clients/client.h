@@ -61,7 +61,7 @@ struct client {
     struct stranger stranger;
     uint32_t stranger_commands;
     uint64_t stranger_bytes; /* read from it */
-    bool waits_for_former;   /* a blocked read may have begun with an earlier user's rights */
+    bool reads_as_former;    /* an unanswered read may have an earlier user's rights */
     bool no_more;            /* take no further requests: QUIT, protocol error, end of input */
     bool input_done;         /* no whole request is left in the reader */
     bool end_of_input;
@@ -112,6 +112,8 @@ bool client_is_quiet(const struct client *client);
 
 /* Takes no further request, and closes once it is quiet, as at a stop. */
 void client_dismiss(struct client *client);
+/* Whether a read of it is queued, runs or blocks. */
+bool client_has_reads(const struct client *client);
 
 /* Its subscriptions to events and to channels. */
 static inline uint32_t client_subscribed(const struct client *client)

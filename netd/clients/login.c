@@ -84,7 +84,7 @@ void login_done(struct client *client, const struct identity *identity)
     client_end_trial(client);
     if (identity->account != client->account) {
         client_end_subscriptions(client); /* they have the rights of the one before */
-        client->waits_for_former = client->replies.blocked > 0;
+        client->reads_as_former = client_has_reads(client);
     }
     account_set(client, identity->account, identity->mark);
     client->user = identity->name;

@@ -217,11 +217,10 @@ static int compare_starts(const void *left, const void *right, void *order)
 }
 
 /* Streams and entries are in the same order, so that one walk over both finds each stream's start.
- * Returns how many streams have one. */
-static uint32_t apply_starts(struct subscribe_args *subscribe, struct map_start *starts,
-                             uint32_t count, stream_order *order)
+ * Sets has_start for the streams that have one. */
+static void apply_starts(struct subscribe_args *subscribe, struct map_start *starts, uint32_t count,
+                         stream_order *order, bool *has_start)
 {
-    uint32_t applied = 0;
     qsort_r(starts, count, sizeof *starts, compare_starts, &order);
     for (uint32_t i = 0, m = 0; i < subscribe->count; i++) {
         struct stream_source_args *stream = &subscribe->streams[i];
@@ -229,30 +228,35 @@ static uint32_t apply_starts(struct subscribe_args *subscribe, struct map_start 
             m++;
         if (m < count && order(&starts[m].of, stream) == 0) {
             stream->start = starts[m].of.start;
-            applied++;
+            has_start[i] = true;
         }
     }
-    return applied;
 }
 
-/* An entry with a stream's name and partition key goes before one with only its name. False: a
- * stream has no entry, while an entry has no stream. */
+/* A bare name stands for all streams of that name, unless one has an entry with its own partition
+ * key. False: a stream has no entry, while an entry has no stream. */
 static bool apply_map(struct subscribe_args *subscribe, const struct tail_args *tail)
 {
+    uint32_t bare = 0, keyed = tail->map_count, applied = 0;
     if (tail->map_count == 0)
         return true;
     struct map_start *starts = calloc(tail->map_count, sizeof *starts);
-    ASSERT(starts != NULL);
+    bool *has_start = calloc(subscribe->count, sizeof *has_start);
+    ASSERT(starts != NULL && has_start != NULL);
     for (uint32_t m = 0; m < tail->map_count; m++) {
-        struct stream_source_args *of = &starts[m].of;
-        starts[m].arg = &tail->map[m];
-        bool valid = map_entry(starts[m].arg, &of->stream, &of->start.position);
+        struct map_start start = {.arg = &tail->map[m]};
+        struct span text;
+        bool valid = map_entry(start.arg, &text, &start.of.start.position);
         ASSERT(valid);
-        stream_name_parse(of->stream, &of->key, &of->stream);
+        stream_name_parse(text, &start.of.key, &start.of.stream);
+        starts[start.of.stream.len == text.len ? bare++ : --keyed] = start;
     }
-    uint32_t applied = apply_starts(subscribe, starts, tail->map_count, compare_stream_names);
-    (void)apply_starts(subscribe, starts, tail->map_count, compare_streams);
+    apply_starts(subscribe, starts, bare, compare_stream_names, has_start);
+    apply_starts(subscribe, starts, tail->map_count, compare_streams, has_start);
+    for (uint32_t i = 0; i < subscribe->count; i++)
+        applied += has_start[i];
     free(starts);
+    free(has_start);
     return applied >= min_u64(subscribe->count, tail->map_count);
 }
 

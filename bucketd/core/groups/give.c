@@ -122,6 +122,7 @@ void rules_claim(struct decision *decision)
         before = place;
         is_first = false;
     }
+    decision->reply.more |= is_guessing(&giving);
 }
 
 uint64_t rules_shared_room(const struct groups *groups, const struct group *group)

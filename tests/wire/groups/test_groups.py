@@ -227,18 +227,19 @@ def test_no_error_replaces_events_that_were_read_with_noack(client: Client, name
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("key", ["large-0", "$ce-large"])
+@pytest.mark.parametrize("key", ["large-0", "large-" + "0" * 200, "$ce-large"], ids=["stream", "long name", "category"])
 def test_a_sweep_of_xautoclaim_reaches_what_a_full_reply_left_out(start: Callable[..., Node], key: str) -> None:
+    """A long name ends the bucket's reading before its reply is full."""
     with start({"network.reply_bytes": 1 << 20}).client() as client:
         group = Group(client, key).create("$")
-        client.pipeline([("XADD", f"large-{number * (key != 'large-0')}", "*", "payload", "x" * 100_000)
-                         for number in range(60)])
-        pending = {id for _ in range(60) for id in group.ids("ann")}
+        client.pipeline([("XADD", f"large-{number}" if key[0] == "$" else key, "*", "payload", "x" * 5000)
+                         for number in range(900)])
+        pending = {id for _ in range(40) for id in group.ids("ann")}
         claimed, cursor = set(), None
         while cursor != b"0-0":
-            cursor, found, _ = client.ok("XAUTOCLAIM", key, "g", "bob", 0, cursor or 0)
+            cursor, found, _ = client.ok("XAUTOCLAIM", key, "g", "bob", 0, cursor or 0, "COUNT", 1000)
             claimed |= {id.decode() for id, _ in found}
-        assert claimed == pending and len(pending) > 20
+        assert claimed == pending and len(pending) == 900
 
 
 def test_commands_of_a_pipeline_keep_their_order(client: Client, category: str) -> None:

@@ -177,13 +177,13 @@ def test_several_streams_get_one_notice(client: Client, reader: Client, names: C
     assert next_events(reader, 1) == new
 
 
-@pytest.mark.parametrize("order", [1, -1])
-def test_a_map_tells_streams_of_one_name_apart(client: Client, reader: Client, name: str, order: int) -> None:
+@pytest.mark.parametrize("starts", ["{0}=0 {1}=2", "{1}=2 {0}=0", "{1}=2 DEFAULT 0", "{1}=2 {2}=0"])
+def test_a_map_tells_streams_of_one_name_apart(client: Client, reader: Client, name: str, starts: str) -> None:
     keys = [ids.key_for_partition(partition) for partition in (1, 2)]
     for key in keys:
         client.pipeline([("EAPPEND", name, "E", "PARTITION_KEY", str(key))] * 3)
     streams = [f"{{{key}}}{name}" for key in keys]
-    reader.ok("ESUB", *streams, "FROM", "MAP", *[f"{streams[0]}=0", f"{streams[1]}=2"][::order])
+    reader.ok("ESUB", *streams, "FROM", "MAP", *starts.format(*streams, name).split())
     for key in keys:
         client.ok("EAPPEND", name, "E", "PARTITION_KEY", str(key))
     got = sorted((event["partition_id"], event["stream_version"]) for _, _, event in reader.messages(6))

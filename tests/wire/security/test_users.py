@@ -9,8 +9,10 @@ replaces the file, and `change` also waits until the node has read it.
 commands that begin with E are SierraDB's own. Keys that begin with `$` read across streams: a partition, its deletions,
 all events, a category, a type or a tag. `{UUID}name` is a stream with an explicit partition key."""
 
+import contextlib
 import random
 import re
+import socket
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -308,6 +310,24 @@ def test_a_blocked_read_keeps_no_removed_user_connected(users: Callable[..., Use
         wait_for("the read blocks", lambda: b"blocked_clients:1\r" in admin.ok("INFO", "clients"))
         ours.change(other)
         assert client.closed()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("then", [["PING"], ["AUTH", "other", "x"]], ids=lambda words: words[0])
+def test_a_queued_read_shows_a_removed_user_no_later_event(users: Callable[..., Users], then: list[str]) -> None:
+    """The client takes no replies, so the last read waits behind the others, which fill all buffers."""
+    other = "user other on nopass +ping\n"
+    ours = users(f"user reader on nopass ~* +@all\n{other}")
+    with ours.client("reader", "x") as client, ours.client() as admin:
+        admin.pipeline([("EAPPEND", "order-1", "Placed", "PAYLOAD", "x" * (1 << 20))] * 60)
+        client.sock.sendall(encode("XRANGE", "$all", "-", "+") * 2 + encode("XREVRANGE", "$all", "+", "-", "COUNT", 1)
+                            + encode(*then))
+        client.sock.recv(1)
+        ours.change(other)
+        admin.ok("EAPPEND", "order-1", "Secret")
+        client.sock.shutdown(socket.SHUT_WR)
+        with contextlib.suppress(ConnectionResetError):
+            assert b"Secret" not in b"".join(iter(lambda: client.sock.recv(1 << 20), b""))
 
 
 def test_subscriptions_end_with_the_login_that_began_them(users: Callable[..., Users]) -> None:
