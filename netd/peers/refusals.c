@@ -6,6 +6,7 @@
  * - A member has been silent for PEER_ABSENT_MS. */
 #include "common/assert.h"
 #include "common/generation.h"
+#include "common/placement.h"
 #include "netd/peers/internal.h"
 
 /* --- Other settings --- */
@@ -57,18 +58,28 @@ void peers_take_refusal(struct peer_node *node, const struct msg_peer_hello *hel
 
 void peers_get_others_data(const struct peers *peers, struct rec_netd_state *state)
 {
+    bool is_begun[BUCKET_COUNT_MAX] = {false};
     state->has_generation = peer_settings_have_generation(&peers->model);
     state->generation = peers->model.generation;
     state->log_id = peers->model.log_id;
     state->bucket_count = peers->model.bucket_count;
     state->peers_have_logs = false;
-    for (uint32_t i = 0; i < peers->node_count && !state->peers_have_logs; i++) {
+    for (uint32_t i = 0; i < peers->node_count; i++) {
         const struct peer_node *node = &peers->nodes[i];
         /* A peer's list must be stored first, because it keeps this node from beginning a log. */
         const bool counts = node->alive && (node->list == 0 || peers->roster->count > 0);
-        for (unsigned k = 0; k < node->bucket_count && counts; k++)
-            state->peers_have_logs |= node->buckets[k].last_idx >= LOG_BEGUN_IDX;
+        for (unsigned k = 0; k < node->bucket_count && counts; k++) {
+            const struct rec_gossip_bucket *heard = &node->buckets[k];
+            if (heard->last_idx >= LOG_BEGUN_IDX && heard->bucket < BUCKET_COUNT_MAX)
+                state->peers_have_logs = is_begun[heard->bucket] = true;
+        }
     }
+    /* Without a list, this node would begin each of its buckets that has no log elsewhere. */
+    if (peers->roster->count > 0 || peers->config->cluster.bootstrap)
+        return;
+    uint32_t own[BUCKET_COUNT_MAX];
+    for (unsigned i = placement_own(peers->config, own); i-- > 0;)
+        state->peers_have_logs &= is_begun[own[i]];
 }
 
 void peers_print_others_data(const struct peers *peers, struct buf *out)

@@ -3,6 +3,7 @@ kind of settings that a release has described, and `cluster.bootstrap: false`.
 
 An *original member* is a node with which the cluster was bootstrapped. A *list* is the membership list in meta.json."""
 
+import contextlib
 import os
 import shutil
 
@@ -63,6 +64,21 @@ def test_a_single_node_bootstraps_each_time_unless_that_is_forbidden(new, peer):
     lose(node)
     assert "`--bootstrap false` and `--peers`" in assert_waits(node.start(wait=False))
     node.stop()
+
+
+def test_a_sole_replica_is_not_begun_again_if_that_is_forbidden(new):
+    """The peers have logs, but only of other buckets. The node waits on after it has heard both."""
+    nodes = run_whole(new.originals(3, {"bucket.count": 4, "replication.factor": 1}))
+    fill(nodes[0])
+    lost = next(node for node in nodes if meta_of(node)["logs"])
+    lose(lost)
+    lost.config |= FORBIDDEN
+    lost.start(wait=False)
+    wait_for("all hear each other", lambda: has_store(lost) or all(
+        sum(each["alive"] for each in report(node).get("nodes", [])) == 3 for node in nodes))
+    with contextlib.suppress(TimeoutError):
+        wait_for("a second store", lambda: has_store(lost), timeout=3)
+    assert_waits(lost)
 
 
 def test_a_peer_that_could_not_be_asked_is_not_taken_for_silent(new, tmp_path):
