@@ -19,6 +19,8 @@ struct search {
     bool has_last, is_followed;
 };
 
+static enum err read_copies(struct disk *disk, const struct format_salt *salt,
+                            struct newest_record *ret_record, bool *has_bad_copy);
 static bool is_outdated(const struct newest_record *record, uint64_t segment);
 static enum err find_last(struct search *search);
 static enum err find_signs(struct search *search, const struct format_salt *salt);
@@ -83,6 +85,14 @@ enum err wal_newest_forget(struct disk *disk)
 enum err wal_newest_read(struct disk *disk, const struct format_salt *salt,
                          struct newest_record *ret_record)
 {
+    bool has_bad_copy = false;
+    return read_copies(disk, salt, ret_record, &has_bad_copy);
+}
+
+/* A copy that isn't valid is *bad* unless it was never written. It may have been the later one. */
+static enum err read_copies(struct disk *disk, const struct format_salt *salt,
+                            struct newest_record *ret_record, bool *has_bad_copy)
+{
     struct file *file = NULL;
     *ret_record = (struct newest_record){0};
     enum err err = disk->ops->open(disk, RECORD_PATH, OPEN_READ, &file);
@@ -93,9 +103,11 @@ enum err wal_newest_read(struct disk *disk, const struct format_salt *salt,
         struct newest_record record = {0};
         size_t len = 0;
         err = disk->ops->pread(disk, file, where, &record, sizeof record, &len);
-        if (err != ERR_OK || len < sizeof record || record.magic != NEWEST_MAGIC ||
-            record.crc != newest_crc(salt, where, &record) ||
-            (found && record.segment < ret_record->segment))
+        const bool is_valid = err == ERR_OK && len == sizeof record &&
+                              record.magic == NEWEST_MAGIC &&
+                              record.crc == newest_crc(salt, where, &record);
+        *has_bad_copy |= !is_valid && (record.magic != 0 || record.segment != 0);
+        if (!is_valid || (found && record.segment < ret_record->segment))
             continue;
         *ret_record = record;
         found = true;
@@ -109,12 +121,14 @@ enum err wal_newest_find(struct disk *disk, const struct format_salt *salt,
 {
     struct search search = {.disk = disk};
     *ret_is_inferred = false;
-    const enum err recorded = wal_newest_read(disk, salt, ret_record);
+    bool has_bad_copy = false;
+    const enum err recorded = read_copies(disk, salt, ret_record, &has_bad_copy);
     if (recorded != ERR_OK && recorded != ERR_NOTFOUND && recorded != ERR_CORRUPT)
         return recorded;
     enum err err = find_last(&search);
     if (err == ERR_OK && search.has_last &&
-        (recorded != ERR_OK || is_outdated(ret_record, search.last)))
+        (recorded != ERR_OK || is_outdated(ret_record, search.last) ||
+         (has_bad_copy && ret_record->segment == search.last)))
         err = find_signs(&search, salt);
     if (err != ERR_OK || !search.is_followed)
         return err == ERR_OK ? recorded : err;

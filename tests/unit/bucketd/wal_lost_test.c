@@ -203,14 +203,18 @@ START_TEST(the_record_of_the_newest_segment_is_lost_or_damaged)
     uint64_t newest, last;
     char path[64];
     struct run *run = run_of_segments(&newest, &last);
-    lose(run, NEWEST);
-    ck_assert(!open_it(run).damaged);
-    run_kill(run);
+    if (_i == 0) {
+        lose(run, NEWEST);
+        ck_assert(!open_it(run).damaged);
+        run_kill(run);
+    }
     ck_assert_ptr_nonnull(mem_disk_bytes(run->mem, NEWEST));
     /* One copy tells of this segment, the other one of the one before. */
     mem_disk_bytes(run->mem, NEWEST)->ptr[newest % 2 * 4096 + 20] ^= 1;
-    ck_assert(!open_it(run).damaged);
-    run_kill(run);
+    if (_i == 0) { /* A start writes the copy again. */
+        ck_assert(!open_it(run).damaged);
+        run_kill(run);
+    }
     lose(run, data_path(newest, path));
     ck_assert(open_it(run).lost_end);
     run_free(run);
@@ -227,6 +231,6 @@ int main(void)
     tcase_add_test(tcase, all_segments_are_missing);
     tcase_add_test(tcase, the_front_of_the_newest_segment_is_damaged);
     tcase_add_test(tcase, a_front_is_written_again_whenever_the_power_fails);
-    tcase_add_test(tcase, the_record_of_the_newest_segment_is_lost_or_damaged);
+    tcase_add_loop_test(tcase, the_record_of_the_newest_segment_is_lost_or_damaged, 0, 2);
     return run_case(tcase);
 }
