@@ -18,6 +18,7 @@ void repair_open(struct bucket *bucket, const struct wal_config *wal_config,
         .hash_seed = bucket->hash_seed,
         .timeout_ns = bucket->config.election_timeout_ns,
         .pause_ns = bucket->config.election_timeout_ns,
+        .bytes_max = SEGMENT_SIZE_MAX + (SEGMENT_SIZE_MAX / 2), /* offsets have 32 bits */
     };
     struct repairer_callbacks callbacks = {
         .ctx = bucket,

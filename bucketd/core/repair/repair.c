@@ -357,6 +357,9 @@ static void go_on(struct repairer *repairer, uint64_t now)
     enum repair_verdict verdict = repair_build_judge(build, repairer->confirmed_idx);
     if (verdict == REPAIR_IS_COMPLETE) {
         start(repairer, REPAIR_FINISH);
+    } else if (build->salvage.newest &&
+               build->rewrite.batch.at.offset > repairer->config.bytes_max) {
+        beyond_repair(repairer, "what the leader has beyond it");
     } else if (verdict == REPAIR_IS_WRONG && build->own == OWN_NONE) {
         beyond_repair(repairer, "its end");
     } else if (verdict == REPAIR_IS_WRONG) {

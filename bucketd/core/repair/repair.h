@@ -31,6 +31,7 @@ struct repairer_config {
     uint64_t hash_seed;  /* of indexes */
     uint64_t timeout_ns; /* without an answer for so long the next replica is asked */
     uint64_t pause_ns;   /* after all were asked in vain, or the disk was full */
+    uint64_t bytes_max;  /* A newest segment that grows beyond this is beyond repair. */
 };
 
 struct repairer_callbacks {

@@ -119,6 +119,31 @@ START_TEST(a_lost_segment_is_built_from_the_leaders_log)
 }
 END_TEST
 
+/* All that the leader has beyond it would go into that one file. */
+START_TEST(a_lost_segment_far_behind_the_leader_is_beyond_repair)
+{
+    struct world *world = world_new(6, 8192, 60);
+    world_append(world, 150, true);
+    world_settle(world);
+    struct node *node = &world->nodes[1];
+    const uint64_t newest = wal_segment(node->wal);
+    node_kill(node);
+    char dir[32], path[64];
+    snprintf(path, sizeof path, "%s/data.evts", wal_segment_dir(newest, dir));
+    ck_assert_int_eq(node->mem->disk.ops->unlink(&node->mem->disk, path), ERR_OK);
+    for (int i = 0; i < 300; i++)
+        world_append_to(world, 1U << 2);
+    world_flush(&world->nodes[0]);
+    world->repair_bytes_max = 3 * 8192;
+    node_start(node);
+    ticks(world, 1);
+    world_run(world, 100 * TICK_NS);
+    ck_assert(node->gave_up);
+    ck_assert_ptr_null(mem_disk_bytes(node->mem, path));
+    world_free(world);
+}
+END_TEST
+
 /* Two replicas lack different segments, and nothing tells either how its newest one begins: each
  * gets what it lacks from the others, without a leader and without giving up anything. */
 START_TEST(two_without_a_beginning_help_each_other)
@@ -456,6 +481,7 @@ int main(void)
     SLOW(tcase_add_test(tests, each_batch));
     tcase_add_test(tests, a_hole_in_the_middle_needs_no_leader);
     tcase_add_test(tests, a_lost_segment_is_built_from_the_leaders_log);
+    tcase_add_test(tests, a_lost_segment_far_behind_the_leader_is_beyond_repair);
     tcase_add_test(tests, two_without_a_beginning_help_each_other);
     tcase_add_test(tests, an_unknown_end_is_the_leaders);
     tcase_add_test(tests, what_only_the_leader_has_is_not_forgotten);

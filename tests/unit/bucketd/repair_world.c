@@ -141,7 +141,10 @@ void node_start(struct node *node)
                                               .boot = node->boot,
                                               .hash_seed = 5,
                                               .timeout_ns = TIMEOUT_NS,
-                                              .pause_ns = PAUSE_NS};
+                                              .pause_ns = PAUSE_NS,
+                                              .bytes_max = world->repair_bytes_max};
+    if (repairer_config.bytes_max == 0)
+        repairer_config.bytes_max = UINT64_MAX;
     struct repairer_callbacks repairer_callbacks = {
         .ctx = node,
         .may_replace = may_replace,
@@ -158,7 +161,6 @@ void node_start(struct node *node)
         lender_new(&salt, &node->env, node->wal,
                    &(struct lender_callbacks){.ctx = node, .sendable_idx = sendable_idx});
     node->up = true;
-    (void)world;
 }
 
 void node_kill(struct node *node)

@@ -48,6 +48,7 @@ struct world {
     struct run *made; /* makes transactions */
     uint64_t now_ns, last, committed;
     uint64_t state; /* of random choices */
+    uint64_t repair_bytes_max; /* 0: no limit */
     uint64_t terms[WORLD_IDXS], chains[WORLD_IDXS];
     uint64_t delivered;                                                     /* chunks */
     bool (*drop)(struct world *, uint32_t from, uint32_t to, struct msg *); /* true: it is lost */
