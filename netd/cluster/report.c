@@ -164,6 +164,7 @@ void cluster_get_view(struct cluster *cluster, struct cluster_view *ret_view)
     if (cluster->peers != NULL)
         view_links(cluster, ret_view);
     ret_view->voters_min = c->replication.factor >= LISTED_COPIES_MIN ? c->replication.factor : 0;
+    ret_view->began_alone = c->replication.factor == 1;
     ret_view->own_faults = cluster->config.faults;
     view_finish(ret_view);
 }

@@ -463,9 +463,10 @@ static void find_bucket_problems(struct cluster_view *view, uint32_t index)
         add_problem(view, VIEW_DEGRADED, REASON_REPLICA_BEHIND,
                     "bucket %u stores appends on one disk only, until other nodes are back", index);
     buf_release(&why);
-    /* A store that has grown goes from one voter to three at once, so two mean a loss. */
+    /* A single node's store goes from one voter to three at once, so two mean a loss. */
     const uint32_t voters = outlook_count_voters(view, bucket);
-    const bool lacks_voters = voters < view->voters_min || (voters == 2 && bucket->wanted > 2);
+    const bool lacks_voters =
+        voters < view->voters_min || (view->began_alone && voters == 2 && bucket->wanted > 2);
     for (uint32_t i = bucket->first; i < bucket->first + bucket->count; i++)
         find_replica_problems(view, &view->replicas[i], lacks_voters);
 }

@@ -55,6 +55,7 @@ struct cluster_view {
     uint32_t bucket_count, replica_count;
     uint32_t copies;               /* that each bucket should have */
     uint32_t voters_min;           /* with fewer, a learner replaces a replica that was lost */
+    bool began_alone;              /* each bucket had one replica at the bootstrap */
     struct rec_report_node *nodes; /* by index */
     struct view_bucket *buckets;
     struct rec_report_replica *replicas;
@@ -65,7 +66,7 @@ struct cluster_view {
     enum view_state state;
     uint32_t nodes_shown, nodes_alive, buckets_led;
     struct rec_report_moving moving; /* without left_ms */
-    struct buf problems; /* report_problem records */
+    struct buf problems;             /* report_problem records */
     uint32_t problem_count;
     uint32_t reasons[VIEW_REASONS]; /* how many problems have each */
 };

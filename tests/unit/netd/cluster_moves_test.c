@@ -112,20 +112,22 @@ END_TEST
 
 /* Scripts stop the next node as soon as the status says that nothing is wrong. In run 0 the voter
  * on node 2 is lost, which leaves fewer than `voters_min`. In run 1 it still votes. Run 2 is like
- * run 0, in a store that began as a single node. */
+ * run 0, in a store that began as a single node. In run 3 a store of two nodes gets its third. */
 START_TEST(a_learner_that_replaces_a_lost_voter_is_a_problem)
 {
     struct cluster_view view;
     struct roster roster = {0};
     begin(&view, &roster, &(struct placement){3, {0, 1, 3}}, NODES);
     view.voters_min = _i < 2 ? 3 : 0;
+    view.began_alone = _i == 2;
     for (uint32_t node = 0; node < NODES; node++) {
         if (node != 2 || _i == 1)
             hear(&view, node, node == 3 ? 620 : BYTES);
     }
     view_finish(&view);
-    ck_assert_int_eq(view.state, _i == 1 ? VIEW_OK : VIEW_DEGRADED);
-    ck_assert_uint_eq(view.reasons[REASON_REPLICA_BEHIND], _i == 1 ? 0 : 1);
+    const bool is_loss = _i == 0 || _i == 2;
+    ck_assert_int_eq(view.state, is_loss ? VIEW_DEGRADED : VIEW_OK);
+    ck_assert_uint_eq(view.reasons[REASON_REPLICA_BEHIND], is_loss);
     end(&view, &roster);
 }
 END_TEST
@@ -185,7 +187,7 @@ int main(void)
     tcase_add_loop_test(tcase, a_removed_node_is_missed_only_while_it_holds_something, 0, 2);
     tcase_add_loop_test(tcase, copies_without_a_vote_make_no_quorum, 0, 2);
     tcase_add_loop_test(tcase, the_second_of_two_is_done_without_a_vote, 0, 2);
-    tcase_add_loop_test(tcase, a_learner_that_replaces_a_lost_voter_is_a_problem, 0, 3);
+    tcase_add_loop_test(tcase, a_learner_that_replaces_a_lost_voter_is_a_problem, 0, 4);
     tcase_add_loop_test(tcase, only_a_preferred_leader_that_could_lead_is_awaited, 0, 4);
     tcase_add_loop_test(tcase, replicas_that_were_never_heard_vote_only_if_the_leader_says_so, 0,
                         4);
