@@ -79,6 +79,9 @@ static bool follows(const struct config *config, const struct first_start_facts 
         peer->format >= DATA_FORMAT_SPLIT && is_later && peer->bucket_count > config->bucket.count;
     if (has_count ? !is_later : is_count_given(config) && !has_outgrown)
         return false;
+    /* A sole replica has no peer to be rebuilt from, so following would begin it again. */
+    if (!config->cluster.bootstrap && peer->replication_factor == 1 && !peer->listed && !is_later)
+        return false;
     if (facts->holding != HOLDS_NO_EVENT)
         return facts->holding == HOLDS_NOTHING || facts->holding == HOLDS_NO_LOG;
     const struct uuid own_id = uuid_of_cluster(span_str(config->cluster.name));

@@ -35,6 +35,14 @@
                                     .replication_factor = (replicas),                              \
                                     .has_data = (data),                                            \
                                     .generation = 7})
+#define SOLE(list)                                                                                 \
+    (&(const struct msg_peer_hello){.node_count = 3,                                               \
+                                    .bucket_count = 8,                                             \
+                                    .partition_count = 32,                                         \
+                                    .replication_factor = 1,                                       \
+                                    .has_data = true,                                              \
+                                    .generation = GENERATION_INITIAL,                              \
+                                    .listed = (list)})
 
 static const struct row {
     const char *settings;
@@ -90,6 +98,9 @@ static const struct row {
     {ORIGINAL, {.holding = HOLDS_NO_EVENT, .refused = BORN(8)}, START_AS_IS},
     {ORIGINAL " bucket.count=4", {.holding = HOLDS_NO_LOG, .refused = BORN(8)}, START_AS_IS},
     {ORIGINAL " bucket.count=4", {.holding = HOLDS_NO_LOG, .refused = BORN(1)}, START_AS_IS},
+    {ORIGINAL " replication.factor=1", {.refused = SOLE(0)}, START_FOLLOW},
+    {ORIGINAL FORBIDDEN " replication.factor=1", {.refused = SOLE(0)}, START_WAIT},
+    {ORIGINAL FORBIDDEN " replication.factor=1", {.refused = SOLE(1)}, START_FOLLOW},
 
     /* Following a split */
     {ORIGINAL, {.holding = HOLDS_NO_LOG, .refused = SPLIT(2)}, START_FOLLOW},
