@@ -12,6 +12,7 @@ server refuses other events under a stored one with EXISTS."""
 
 import hashlib
 import random
+import re
 import time
 from collections.abc import Callable
 from typing import Any
@@ -155,7 +156,7 @@ class Submission:
         An earlier version of the application may have left a marker. The check is dropped if the user has no right to
         markers. That is remembered for the scope's category only, because a user may have the right for others."""
         session, deadline, expected = self._session, self._decision.deadline, commit.expected
-        feature = f"markers of {str(self._scope).partition('-')[0]}"
+        feature = f"markers of {re.split('[-:]', str(self._scope))[0]}"
         if is_too_long(marker) or not session.offers(feature):
             return Outcome([], *(yield from commit.send(session, deadline)))
         try:

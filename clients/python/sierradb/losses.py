@@ -4,15 +4,18 @@ The codec calls `find_loss` with the application's value, and with the result of
 walked recursively. `to_plain` turns a value into what JSON holds."""
 
 import dataclasses
+import sys
 from collections.abc import Callable, Iterator, Mapping
 from datetime import date, time, timedelta
 from decimal import Decimal
+from types import MemberDescriptorType
 from typing import Any
 
 from .personal import Personal, is_checking, peek
 
 # JSON has no such types, so a `dump` must choose their form.
 FORMATTED = date | time | timedelta | Decimal
+OPAQUE_PACKAGES = sys.stdlib_module_names | {"sierradb"}  # Their slots hold caches and secrets.
 
 
 def find_loss(given: Any, back: Any, path: str, to_plain: Callable[[Any], Any], dumped: Any = None) -> str | None:
@@ -67,7 +70,17 @@ def parts_of(value: Any, to_plain: Callable[[Any], Any]) -> Iterator[tuple[str, 
         items = to_plain(value) if isinstance(value, set | frozenset) else value
         yield from ((str(index), item) for index, item in enumerate(items))
     elif to_plain(value) is value:
-        yield from getattr(value, "__dict__", {}).items()  # the classes of a custom `dump`
+        yield from attributes_of(value).items()  # the classes of a custom `dump`
+
+
+def attributes_of(value: Any) -> dict[str, Any]:
+    """Returns an object's attributes, also those that the application's classes keep in slots."""
+    attributes = dict(getattr(value, "__dict__", {}))
+    for kind in type(value).__mro__:
+        if kind.__module__.partition(".")[0] not in OPAQUE_PACKAGES:
+            slots = (name for name, member in vars(kind).items() if isinstance(member, MemberDescriptorType))
+            attributes |= {name: getattr(value, name, None) for name in slots if not name.startswith("__")}
+    return attributes
 
 
 def caseless(name: str) -> str:

@@ -4,11 +4,13 @@ Equality isn't enough for that. A defaultdict equals a dict, a StrEnum equals it
 its id. JSON also turns an object that the state refers to twice into two, of which `evolve` would change only one."""
 
 import dataclasses
+from collections import deque
 from collections.abc import Mapping
 from datetime import datetime
 from enum import Enum
 from typing import Any
 
+from .losses import attributes_of
 from .personal import checking
 from .plain import SCALARS
 
@@ -44,10 +46,12 @@ def parts_of(value: Any) -> list[Any] | None:
         return [*value.keys(), *value.values()]
     if isinstance(value, list | tuple):
         return list(value)
+    if isinstance(value, deque):
+        return [value.maxlen, *value]
     if isinstance(value, set | frozenset):
         return sorted(value, key=hash)
-    attributes = dict(getattr(value, "__dict__", {}))
-    if dataclasses.is_dataclass(value):  # It may have slots instead.
+    attributes = attributes_of(value)
+    if dataclasses.is_dataclass(value):  # A field may have only its class's default.
         attributes |= {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
     return [part for name in sorted(attributes) for part in (name, attributes[name])] or None
 

@@ -47,6 +47,19 @@ def test_a_forgotten_field_is_refused_beside_a_rounded_one(caplog):
     assert not caplog.messages
 
 
+def test_a_forgotten_slot_is_refused():
+    class Slotted:
+        __slots__ = "amounts", "note", "paid_at"
+
+        def __init__(self, paid_at, amounts, note=""):
+            self.paid_at, self.amounts, self.note = paid_at, amounts, note
+
+    codec = Codec(Slotted, dump=dump, load=load)
+    assert codec.encode("s", Slotted(NOW, [])).payload["amounts"] == []
+    with pytest.raises(TypeError, match=r"Slotted\.note "):
+        codec.encode("s", Slotted(NOW, [], "by card"))
+
+
 def test_a_forgotten_item_is_refused():
     codec = Codec(Paid, dump=lambda paid: dump(paid) | {"amounts": []}, load=load)
     with pytest.raises(TypeError, match=r"Paid\.amounts\.0 "):

@@ -3,7 +3,7 @@
 `db` is the blocking or the asyncio client in this process. test_library_snapshots.py has what all libraries share."""
 
 import enum
-from collections import Counter, OrderedDict, defaultdict, namedtuple
+from collections import Counter, OrderedDict, defaultdict, deque, namedtuple
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from decimal import Decimal
@@ -70,6 +70,24 @@ def test_a_state_that_would_behave_otherwise_is_not_stored(kind, state):
 ], ids=lambda value: type(value).__name__)
 def test_a_state_that_comes_back_is_stored(kind, state):
     assert Cache(Snapshots(kind), None, max).payload_of(state)
+
+
+class Visitor:
+    __slots__ = "id", "visits"
+
+    def __init__(self, id, visits=0):
+        self.id, self.visits = id, visits
+
+    def __eq__(self, other):
+        return self.id == other.id
+
+
+@pytest.mark.parametrize("kept, changed, dump", [
+    (Visitor(7), Visitor(7, 1), lambda visitor: visitor.id), (deque([1]), deque([1], maxlen=3), list),
+], ids=["slot", "deque"])
+def test_a_state_whose_dump_forgets_what_equality_ignores_is_not_stored(kept, changed, dump):
+    cache = Cache(Snapshots(type(kept), dump=dump, load=lambda kind, plain: kind(plain)), None, max)
+    assert cache.payload_of(kept) and cache.payload_of(changed) is None
 
 
 def test_a_state_without_a_snapshot_is_logged_once_and_not_quoted(db, name, caplog):

@@ -12,6 +12,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.Set;
 import java.util.SortedMap;
 import java.util.SortedSet;
@@ -37,6 +38,9 @@ final class States {
   private boolean isSame(Object own, Object other) {
     if (own == other || own == null || other == null || own instanceof String) {
       return Objects.equals(own, other);
+    }
+    if (own instanceof Optional<?> box) {
+      return other instanceof Optional<?> copy && isSame(box.orElse(null), copy.orElse(null));
     }
     List<Field> fields =
         own instanceof Map || own instanceof Collection ? List.of() : fieldsOf(own.getClass());

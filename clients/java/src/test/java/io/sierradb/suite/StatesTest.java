@@ -9,6 +9,7 @@ import io.sierradb.Client;
 import io.sierradb.Fold;
 import io.sierradb.NewEvent;
 import io.sierradb.RefusedException;
+import io.sierradb.Snapshots;
 import io.sierradb.jackson.JsonCodec;
 import io.sierradb.testing.SierraExtension;
 import java.math.BigDecimal;
@@ -17,6 +18,7 @@ import java.util.ArrayList;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.SortedMap;
 import java.util.TreeMap;
@@ -75,6 +77,10 @@ final class StatesTest {
 
   /** Folds one event into the state, twice. Returns whether the second fold has used a snapshot. */
   private <S> boolean isStored(Class<S> type, S state) {
+    return isStored(CODEC.snapshots(type, "state 1").every(1), state);
+  }
+
+  private <S> boolean isStored(Snapshots<S> snapshots, S state) {
     String stream = UUID.randomUUID().toString();
     var calls = new AtomicInteger();
     Fold<S, Change> fold =
@@ -89,7 +95,7 @@ final class StatesTest {
       calls.set(0);
       db.decide(
           view -> {
-            assertEquals(state, view.fold(stream, fold, CODEC.snapshots(type, "state 1").every(1)));
+            assertEquals(state, view.fold(stream, fold, snapshots));
             return List.of();
           });
     }
@@ -112,6 +118,17 @@ final class StatesTest {
     assertFalse(isStored(Cart.class, new Cart(Map.of(), new LinkedHashSet<>(List.of("b", "a")))));
     assertFalse(isStored(Cart.class, new Cart(Map.of("a", shared, "b", shared), Set.of())));
     assertFalse(isStored(Ranking.class, new Ranking(new TreeMap<>(String.CASE_INSENSITIVE_ORDER))));
+  }
+
+  @Test
+  void looksIntoAnOptional() {
+    var entity = new Entity();
+    var snapshots =
+        new Snapshots<Optional<Entity>>(
+            "state 1", 1, state -> new byte[] {'0'}, json -> Optional.of(new Entity()));
+    assertTrue(isStored(snapshots, Optional.of(entity)));
+    entity.visits = 1;
+    assertFalse(isStored(snapshots, Optional.of(entity)));
   }
 
   @Test
