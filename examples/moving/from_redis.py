@@ -119,6 +119,9 @@ def lines(node: redis.Redis, key: bytes, name: str) -> Iterator[dict[str, object
         # done with all remaining entries, if any, starts at the end: as in Redis, it misses the trimmed ones that it
         # hadn't read. Any other group may start too early, but skips no remaining entry that it hasn't acknowledged.
         position = "$" if done[group] == version and not is_whole else f"{done[group] - 1}-1" if done[group] else "0"
+        if position != "$" and not is_whole:
+            print(f"# {name!r} lacks entries that it once had: if an earlier run has stored some, the next command's "
+                  "group gets acknowledged entries again", file=sys.stderr)
         command = ["sierradb", "run", "XGROUP", "CREATE", name, os.fsdecode(group), position, "MKSTREAM"]
         print(shlex.join(command), file=sys.stderr)
 

@@ -109,8 +109,9 @@ def test_redis_groups_go_on_where_they_were(node: Node, client: resp.Client, nam
     redis.pipeline([("SELECT", 3), ("XADD", name, "*", "a", "b")])
     printed = run(*program)
     assert run(BINARY, "-d", node.dir, "append", input=printed.stdout).stdout == "4 events stored\n"
-    note, *commands = printed.stderr.splitlines()
-    assert note.startswith("# db3 has keys too") and len(commands) == 5
+    note, *lines = printed.stderr.splitlines()
+    commands = [line for line in lines if "acknowledged entries again" not in line]
+    assert note.startswith("# db3 has keys too") and (len(lines), len(commands)) == (8, 5)
     for command in commands:
         assert run(BINARY, "-d", node.dir, *shlex.split(command)[1:]).returncode == 0
     for group, numbers in ("new", [1, 2, 3, 4]), ("half way", [3, 4]), ("done", []), ("pending", [2, 3, 4]):
