@@ -33,9 +33,10 @@ export function write(stream, version, done) {
       make("button.quiet", {type: "button", onclick: () => dialog.close()}, "Cancel"), store));
   const dialog = make("dialog.write", {"aria-label": "Append an event"}, form);
 
-  // The idempotency key changes with each edit, so the same event is stored once, however often it is submitted.
+  // The idempotency key changes only with the event, so that is stored once, however often it is submitted.
   let token;
-  form.oninput = () => {
+  form.oninput = edit => {
+    if (edit?.target.name === "expected") return;
     const {value} = form.elements.payload;
     token = crypto.getRandomValues(new Uint32Array(4)).join("-");
     kind.textContent =

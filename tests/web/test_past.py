@@ -225,6 +225,29 @@ def test_an_event_is_written(node: Console, open_page: Callable[..., Page]) -> N
         shows(page, ".event .name", ["Second", "Faster", "First"])
 
 
+def test_an_event_whose_reply_was_lost_is_written_once(node: Console, open_page: Callable[..., Page]) -> None:
+    def lose_reply(route):
+        if "EAPPEND" not in (route.request.post_data or ""):
+            return route.fallback()
+        route.fetch()
+        return route.abort()
+
+    page = open_page(node.url)
+    go(page, "streams")
+    page.click("text=Append an event")
+    page.fill("dialog [name=stream]", "unanswered")
+    page.fill("dialog [name=event]", "Paid")
+    page.route("**/api/**", lose_reply)
+    page.click("dialog button:text-is('Append')")
+    page.wait_for_selector("dialog .wrong:not(:empty)")
+    page.unroute("**/api/**")
+    page.fill("[name=expected]", "any")
+    page.click("dialog button:text-is('Append')")
+    page.wait_for_selector("dialog", state="detached")
+    with node.client() as client:
+        assert client.ok("XLEN", "unanswered") == 1
+
+
 # --- Figures ---
 
 
