@@ -22,7 +22,6 @@ from . import processes, results
 from .step import ASAN, ROOT, SANITIZERS, Load, Step, Test
 
 BACKGROUND_NICE = 10  # against a busy CPU, such a step gets a tenth of it
-HUNG_S = 2 * 3600
 # A background step may take so many times as long before it counts as hung.
 BACKGROUND_PATIENCE = 5
 # The long tests wait more than the quick ones, for disks, timeouts and restarts, so a CPU carries more of them.
@@ -139,7 +138,7 @@ class Lanes:
         if in_background:
             lower_session(process.pid)
         end = os.pidfd_open(process.pid)
-        in_time = select.select([end], [], [], HUNG_S * (BACKGROUND_PATIENCE if in_background else 1))[0]
+        in_time = select.select([end], [], [], 60 * step.minutes * (BACKGROUND_PATIENCE if in_background else 1))[0]
         os.close(end)
         if not in_time:
             processes.end([process.pid], signal.SIGKILL)

@@ -47,6 +47,7 @@ class Step:
     - command: `{port}` in it stands for the first of its ports.
     - selection: the arguments that name its tests, which a rerun or --changed may replace. None: it can't run a part.
     - needs: the steps that must have passed before.
+    - minutes: the time after which it counts as hung.
     - goal_factor: by how much its tests may miss their time goals (support/timing.py). The run's mode sets the
       default."""
 
@@ -58,6 +59,7 @@ class Step:
     load: Load = Load.PROCESSES
     selection: list[str] | None = None
     ports: int = 100
+    minutes: float = 120
     goal_factor: int | None = None
 
     job: str = ""  # of --full or --soak

@@ -144,16 +144,17 @@ print("PASSED its cleanup")"""
 @pytest.mark.parametrize("cpus, running, fitting", [
     (2, [Load.PARALLEL], {Load.WAITING, Load.BACKGROUND}),
     (2, [Load.WORKERS, Load.WAITING, Load.BACKGROUND], set()),
-    (2, [Load.PROCESSES, Load.BACKGROUND], {Load.PROCESSES, Load.WAITING}),
+    (2, [Load.PROCESSES, Load.BACKGROUND], {Load.PROCESSES, Load.WAITING, Load.WORKERS}),
     (2, [], set(Load)),
     (2, [Load.BACKGROUND], set(Load) - {Load.ALONE}),
     (8, [Load.ALONE], set()),
-    (1, [Load.PROCESSES], {Load.WAITING, Load.BACKGROUND}),
+    (2, [Load.WORKERS], {Load.WAITING, Load.BACKGROUND}),
+    (1, [Load.PROCESSES], {Load.WAITING, Load.BACKGROUND, Load.WORKERS}),
     (8, [Load.WORKERS, Load.BACKGROUND], set(Load) - {Load.PARALLEL, Load.ALONE})])
 def test_no_more_runs_than_the_cpus_carry(cpus, running, fitting):
     """WAITING counts as half a CPU, PROCESSES as one, WORKERS as two, and PARALLEL as all. A step fits if the sum stays
     within the CPUs plus a half. BACKGROUND steps take the free CPUs, and one may run even if none is free. Nothing runs
-    beside ALONE."""
+    beside ALONE. WORKERS waits only for large steps, since small ones would starve it."""
     lanes = Lanes([Step("", Kind.CHECK, "", load=load, state="running") for load in running], cpus)
     assert {load for load in Load if lanes.has_room(Step("", Kind.CHECK, "", load=load))} == fitting
 
