@@ -231,7 +231,7 @@ exit $status
         node.status()  # The supervisor has now handled the signal.
         held.unlink()
     wait_for("the reload", lambda: "reason=\"SIGUSR2\"" in node.log_text())
-    wait_for("the start", lambda: "event=node.ready" in node.log_text().rpartition("node.starting_again")[2])
+    wait_for("the start", lambda: "event=node.ready" in node.log_text().rpartition("reason=\"SIGUSR2\"")[2])
     assert is_strict(node)
     assert "event=node.reload_refused" not in node.log_text()
 
