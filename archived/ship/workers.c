@@ -178,7 +178,7 @@ static void on_read(void *ctx, uint64_t bytes)
     struct workers *workers = ctx;
     const uint64_t rate = workers->env.config->archive.bytes_per_s;
     pthread_mutex_lock(&workers->lock);
-    /* With an earlier time, a thread that has waited for the lock would sleep as long again. */
+    /* The clock is read under the lock, or a thread would sleep as long again as it had waited. */
     const uint64_t now_ns = clock_monotonic_ms() * NS_PER_MS;
     const uint64_t at_ns = max_u64(workers->read_at_ns, now_ns);
     const uint64_t cpu_ns = clock_used_ns(CLOCK_PROCESS_CPUTIME_ID);

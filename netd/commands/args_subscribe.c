@@ -208,7 +208,7 @@ static int compare_stream_names(const void *left, const void *right)
     return compare_names(a->stream, b->stream);
 }
 
-/* Of several entries that are equal in *order, the last one given comes first. */
+/* Sorts a MAP's entries by *order. Among equal entries, the last one given comes first. */
 static int compare_starts(const void *left, const void *right, void *order)
 {
     const struct map_start *a = left, *b = right;

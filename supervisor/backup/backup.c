@@ -215,7 +215,7 @@ static bool find_points(struct backup *backup)
     return true;
 }
 
-/* With bucket.ids, a single node may have logs that it doesn't run. */
+/* Adds the buckets that have a log on a single node, but that its bucket.ids leaves out. */
 static void add_idle_buckets(struct backup *backup)
 {
     bool runs[BUCKET_COUNT_MAX] = {false};
