@@ -112,8 +112,9 @@ static uint64_t replicate(struct bucket *bucket)
         next = raft_turn(bucket->raft, now);
         answers_send(&bucket->events.answers, &bucket->events.answers.refusals);
         next = min_u64(next, gate_turn(gate, now));
-        /* A repair and a compaction write their new files in the same directory. */
-        if (!bucket->reclaim.running)
+        /* A repair may bring erased content into a segment that a pass has left behind, and both
+         * write in one directory. So it waits until the pass has given way. */
+        if (bucket->reclaim.phase == RECLAIM_IDLE)
             next = min_u64(next, repairer_turn(bucket->repairer, now));
         repair_find_groups(bucket, now);
         replica_show_level(bucket);

@@ -94,9 +94,10 @@ uint64_t reclaim_turn(struct reclaim *reclaim, uint64_t now, bool gives_way)
     if (reclaim->running || reclaim->wait.pending)
         return UINT64_MAX;
     if (gives_way) {
-        if (reclaim->phase != RECLAIM_IDLE)
-            end_pass(reclaim, now, ERR_AGAIN);
-        return UINT64_MAX;
+        if (reclaim->phase == RECLAIM_IDLE)
+            return UINT64_MAX;
+        end_pass(reclaim, now, ERR_AGAIN);
+        return now; /* The repair begins in the next turn. */
     }
     if (reclaim->phase == RECLAIM_IDLE && now >= max_u64(reclaim->due_ns, reclaim->not_before_ns)) {
         if (reclaim_timing_yields(reclaim, now))

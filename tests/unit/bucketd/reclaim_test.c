@@ -290,7 +290,8 @@ START_TEST(a_round_gives_way_to_a_repair_at_each_step_and_comes_again)
             step(run);
         mem_disk_settle(run->mem);
         was_interrupted = is_in_round(run);
-        ck_assert_uint_eq(reclaim_turn(reclaim_of(run), run->now_ns, true), UINT64_MAX);
+        ck_assert_uint_eq(reclaim_turn(reclaim_of(run), run->now_ns, true),
+                          was_interrupted ? run->now_ns : UINT64_MAX);
         ck_assert(!is_in_round(run));
         ck_assert_ptr_null(mem_disk_bytes(run->mem, NEW_FILE));
         ck_assert_uint_eq(stats_of(run).erasures_waiting, was_interrupted);
@@ -301,6 +302,32 @@ START_TEST(a_round_gives_way_to_a_repair_at_each_step_and_comes_again)
         bucket_run_free(run);
     }
     bucket_run_free(model);
+}
+END_TEST
+
+/* The round would otherwise go on behind the repaired segment, and vouch for its content. */
+START_TEST(a_repair_waits_for_a_round_whose_read_is_stalled)
+{
+    struct bucket_run *run = open_erasing(RUN_CONTENT_NONE);
+    struct log_count repairs = {.text = "repair.begin segment=0"};
+    run->config.replica_count = 3;
+    run->config.replicas[1] = 1;
+    run->config.replicas[2] = 2;
+    run->config.boot = 1;
+    run->config.tick_ns = run->config.election_timeout_ns = QUIET_NS;
+    run->env_ops.peer = run->env_ops.outbox;
+    restart(run);
+    log_count_begin(run, &repairs);
+    reclaim_of(run)->phase = RECLAIM_PLAN;
+    reclaim_of(run)->wait.pending = true;
+    bucket_on_damage_found(run->bucket, 0);
+    bucket_turn(run->bucket);
+    ck_assert_uint_eq(repairs.lines, 0);
+    reclaim_of(run)->wait.pending = false;
+    ck_assert_uint_eq(bucket_turn(run->bucket), run->now_ns);
+    bucket_turn(run->bucket);
+    ck_assert(!is_in_round(run) && repairs.lines == 1);
+    bucket_run_free(run);
 }
 END_TEST
 
@@ -670,6 +697,7 @@ int main(void)
     tcase_add_loop_test(tcase, a_checkpoint_spares_a_start_the_trims_but_no_erasure, 0, 2);
     tcase_add_loop_test(tcase, a_round_keeps_to_its_rate_and_counts_what_it_frees, 0, 2);
     tcase_add_test(tcase, a_round_gives_way_to_a_repair_at_each_step_and_comes_again);
+    tcase_add_test(tcase, a_repair_waits_for_a_round_whose_read_is_stalled);
     tcase_add_test(tcase, a_segment_is_not_replaced_while_a_job_uses_its_index);
     tcase_add_test(tcase, only_an_erasure_removes_quarantined_logs_and_only_from_an_intact_replica);
     tcase_add_test(tcase, a_start_removes_the_file_of_an_unfinished_round_or_erases_again);
