@@ -36,6 +36,7 @@ void settings_of_bucket(const struct config *c, const struct child_args *args, u
         .deliveries_max = c->groups.max_deliveries,
         .pending_max = c->groups.max_pending,
         .may_have_groups = args->format >= DATA_FORMAT_GROUPS,
+        .may_have_timers = args->format >= DATA_FORMAT_WORKERS,
         .erase_within_ns = c->deletion.within_ms * NS_PER_MS,
         .erase_bytes_per_s = max_u64(c->deletion.bytes_per_s / sharers, 1),
         .clients_may_delete = c->deletion.streams[0] != '\0',

@@ -38,7 +38,7 @@ struct bucket_config {
     uint64_t read_files, read_jobs;
     /* Consumer groups: the keys groups.* of the configuration. */
     uint64_t lease_ns, deliveries_max, pending_max;
-    bool may_have_groups; /* the data's format allows that the log has some */
+    bool may_have_groups, may_have_timers; /* the data's format allows that the log has some */
     /* Deletions: the keys deletion.* of the configuration; 0: their defaults. */
     uint64_t erase_within_ns, erase_bytes_per_s;
     uint64_t timers_max;          /* 0: TIMERS_MAX */

@@ -23,7 +23,8 @@ struct ledger {
     const struct wal *wal;
     bool may_have_groups; /* false: the data's format says that the log has none so far */
 
-    uint64_t hash_seed; /* set by the bucket */
+    uint64_t hash_seed;   /* set by the bucket, as is the next */
+    bool may_have_timers; /* as may_have_groups */
     struct groups committed, newest;
     bool has_newest;
     struct timer_table timers;

@@ -27,7 +27,9 @@ bool retention_check(struct writer *writer, uint32_t link, const struct msg_appe
     if (append_must_wait(events, err))
         return false;
     /* A setting that can't be read must be replaced or removed all the same. */
-    const bool had_one = err != ERR_OK || stored_retention_is_set(&before);
+    const struct ledger *ledger = writer->consumers->ledger;
+    const bool had_one = err != ERR_OK || (ledger->lost && ledger->may_have_timers) ||
+                         stored_retention_is_set(&before);
     if (ask->kind == DELETION_CONFIGURE) {
         change.retention =
             (struct rec_stream_retention){.max_len = ask->number,
