@@ -85,7 +85,8 @@ void accounts_take_over(struct clients *clients, struct users *users)
         if ((client->account == NULL && !is_former) || client->closing)
             continue;
         struct user *now = is_former ? NULL : users_find(users, span_str(client->account->name));
-        if (!is_former && user_keeps(client->account, client->account_mark, now)) {
+        if (!is_former && user_keeps(client->account, client->account_mark, now) &&
+            account_admits(client, now)) {
             account_set(client, now, client->account_mark);
         } else { /* Even after QUIT, a blocked read keeps a connection and its subscriptions. */
             ended += !client->no_more;
@@ -158,6 +159,16 @@ void account_set(struct client *client, struct user *user, uint64_t mark)
     if (user != NULL)
         client->user = client->account->name;
     user_release(before);
+}
+
+bool account_is_near(const struct client *client)
+{
+    return client->own_machine || !client->clients->config->network.protected;
+}
+
+bool account_admits(const struct client *client, const struct user *user)
+{
+    return !user->nopass || account_is_near(client) || strcmp(user->name, USERS_DEFAULT) != 0;
 }
 
 void accounts_refused(const struct client *client, struct span user, const char *command)

@@ -419,6 +419,16 @@ def test_default(users: Callable[..., Users]) -> None:
         assert is_refused(client.cmd("AUTH", PASSWORD), "WRONGPASS")
 
 
+def test_another_machine_loses_the_user_default_with_its_password(users: Callable[..., Users]) -> None:
+    ours = users(f"user default on {digest(PASSWORD)} ~* +@all\n")
+    with ours.client() as near, Elsewhere(ours.node.port) as far:
+        far.ok("AUTH", PASSWORD)
+        far.ok("ESUB", "order-1", "FROM", 0)
+        ours.change("user default on nopass ~* +@all\n")
+        near.ok("EAPPEND", "order-1", "Placed")
+        assert far.closed() and not far.pushes
+
+
 @pytest.mark.slow
 def test_the_path_may_be_relative(start: Callable[..., Node], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "users.acl"
