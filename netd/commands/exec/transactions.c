@@ -26,6 +26,7 @@ struct holds_task {
     uint64_t count;
     struct uuid transaction_id;
     bool commit;
+    bool is_decided;   /* the deciding bucket has told the outcome */
     bool accepts_part; /* the corrupt parts of a committed transaction are aborted */
 };
 
@@ -244,7 +245,8 @@ static void on_outcome(struct call *call, const struct msg *reply)
 {
     struct request *request = (struct request *)((char *)call - offsetof(struct request, call));
     const bool commit = request->holds_task->commit;
-    if (reply->tag != TAG_outcome_reply || reply->u.outcome_reply.committed == commit)
+    request->holds_task->is_decided = reply->tag == TAG_outcome_reply;
+    if (!request->holds_task->is_decided || reply->u.outcome_reply.committed == commit)
         settle(request, commit, on_settled);
     else if (commit || config_has_others(request->services->config))
         refuse_contradiction(request);
@@ -290,23 +292,26 @@ static void refuse_contradiction(struct request *request)
     end(request);
 }
 
-/* Replies with the number of locks that have ended. If none has, a bucket's failure says why. An
- * abort that a bucket contradicts fails in any case. */
+/* Replies with the number of locks that have ended. If none has, a bucket's failure says why.
+ * Another bucket that fails may keep its part, unless the deciding one can tell it the outcome. */
 static void on_settled(void *ctx, const struct bucket_holds *buckets)
 {
     struct request *request = ctx;
+    const struct holds_task *task = request->holds_task;
     const uint32_t bucket_count = request->services->config->bucket.count;
     uint64_t ended = 0;
     uint32_t failed = bucket_count;
+    for (uint32_t i = 0; i < bucket_count; i++)
+        ended += buckets[i].error == ERR_OK ? buckets[i].total : 0;
     for (uint32_t i = 0; i < bucket_count; i++) {
-        if (buckets[i].error == ERR_OK)
-            ended += buckets[i].total;
-        else if (failed == bucket_count || buckets[i].error == ERR_EXISTS)
+        const bool is_stored = buckets[i].error == ERR_EXISTS;
+        const bool is_expected =
+            is_stored ? task->accepts_part : task->is_decided || i == request->call.bucket;
+        if (buckets[i].error != ERR_OK && (ended == 0 || !is_expected) &&
+            (failed == bucket_count || is_stored))
             failed = i;
     }
-    const bool is_contradicted = failed < bucket_count && buckets[failed].error == ERR_EXISTS &&
-                                 !request->holds_task->accepts_part;
-    if (failed == bucket_count || (ended > 0 && !is_contradicted)) {
+    if (failed == bucket_count) {
         resp_number(request_out(request), (int64_t)ended);
     } else {
         struct buf *error = &request->services->error;
@@ -316,8 +321,11 @@ static void on_settled(void *ctx, const struct bucket_holds *buckets)
                    err == ERR_EXISTS ? "the transaction's events are stored: it can't be aborted"
                                      : err_text(err));
         if (ended > 0)
-            buf_printf(error,
-                       ". Other buckets have discarded their parts, so it is stored in part");
+            buf_printf(error, err == ERR_EXISTS
+                                  ? ". Other buckets have discarded their parts, so it is stored "
+                                    "in part"
+                                  : ". Other buckets have settled their parts: repeat this, with "
+                                    "the same outcome, when that one is back");
         request_error(request, err == ERR_EXISTS ? "ERR" : err_code(err), buf_span(error));
     }
     end(request);

@@ -71,3 +71,17 @@ def test_the_operator_aborts(start):
         done = node.cli("transactions", "settle", held, "abort", "-d", node.dir)
         assert done.stdout == f"{held} is aborted in 1 bucket\n"
         assert client.ok("XADD", SOURCE, "*", "event_name", "Next") == b"1-1"
+
+
+@pytest.mark.slow
+def test_settling_is_incomplete_while_a_second_bucket_is_silent(start):
+    node = start({"bucket.count": 4})
+    with held_transfer(node), node.client() as client:
+        held = json.loads(node.cli("transactions", "--json", "-d", node.dir).stdout)["transaction_id"]
+        pid = node.kill_child(3, signal.SIGSTOP)
+        try:
+            done = node.cli("transactions", "settle", held, "abort", "-d", node.dir, check=False)
+        finally:
+            os.kill(pid, signal.SIGCONT)
+        assert done.returncode == 1 and "bucket 3: " in done.stderr and "repeat this" in done.stderr
+        assert client.ok("XADD", SOURCE, "*", "event_name", "Next") == b"1-1"
