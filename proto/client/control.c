@@ -14,6 +14,7 @@
 #include "proto/stream.h"
 
 #define READ_BYTES 65536u
+#define REDIAL_MS  50
 
 struct control_client {
     char path[IPC_PATH_LEN_MAX + 1];
@@ -53,18 +54,19 @@ enum err control_client_dial(const struct config *config, unsigned answer_ms_max
     return ERR_OK;
 }
 
-bool control_client_redial(struct control_client *client)
+enum err control_client_redial(struct control_client *client)
 {
     struct stream *again;
     const char *why;
-    if (stream_dial(client->path, &again, &why) != ERR_OK)
-        return false;
+    const enum err err = stream_dial(client->path, &again, &why);
+    if (err != ERR_OK)
+        return err;
     stream_close(client->stream);
     client->stream = again;
     client->reader = (struct pair_reader){0};
     client->in.len = client->in_used = 0;
     send_all(client, pair_greeting());
-    return true;
+    return ERR_OK;
 }
 
 void control_client_close(struct control_client *client)
@@ -168,8 +170,11 @@ bool control_client_wait_end(struct control_client *client, uint64_t timeout_ms,
             if (msg_unpack(&message, &msg) == ERR_OK && msg.tag == TAG_archive_incomplete)
                 buf_append_span(warning, msg.u.archive_incomplete.text);
         }
-        if (!control_client_redial(client))
+        const enum err err = control_client_redial(client);
+        if (err == ERR_DOWN)
             return true;
+        if (err != ERR_OK)
+            (void)poll(NULL, 0, REDIAL_MS);
     }
     return false;
 }

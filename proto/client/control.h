@@ -16,9 +16,9 @@ struct control_client;
  * these appends a line to `error`. */
 enum err control_client_dial(const struct config *config, unsigned answer_ms_max,
                              struct control_client **ret_client, struct buf *error) MUST_CHECK;
-/* Replaces the connection by a new one, since a node closes it when it reloads. False: nobody
- * listens, and the old one stays. */
-bool control_client_redial(struct control_client *client);
+/* Replaces the connection by a new one, since a node closes it when it reloads. After an error
+ * the old one stays. Only ERR_DOWN means that nobody listens. */
+enum err control_client_redial(struct control_client *client);
 void control_client_close(struct control_client *client);
 /* Each later request fails after this time instead. */
 void control_client_set_timeout(struct control_client *client, unsigned answer_ms_max);

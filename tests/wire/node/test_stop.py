@@ -2,17 +2,25 @@
 resumes after a restart. `node.stop` sends SIGTERM, and fails unless the node exits with 0 within two minutes, long
 before the stop timeout of these tests. EPSUB subscribes to partitions, and netd is the node's process for clients."""
 
+import os
 import select
+import signal
+import socket
 import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 import redis
 from redis.backoff import ConstantBackoff
 from redis.retry import Retry
 from shared.metrics import blocked_clients
-from support.node import Node, wait_for
+from support.node import Node, process_alive, wait_for
 from support.resp import Client, Closed
 from support.timing import DEADLINE_S
+
+CONTROL_CONNECTIONS_MAX = 16
 
 
 def wait_for_an_event(node: Node, *command: object) -> Client:
@@ -72,3 +80,23 @@ def test_a_waiting_reader_goes_on_behind_a_restart(start):
     reader.join(DEADLINE_S)
     assert [entry[0] for entry in news[0][1]] == [b"0-1"]
     node.stop()
+
+
+@pytest.mark.slow
+def test_the_command_does_not_take_an_unreachable_socket_for_the_exit(start):
+    """A paused bucket delays the exit. Other connections push out that of the command, whose next one meets a loop of
+    links."""
+    node = start({"bucket.count": 1, "supervisor.stop_timeout_ms": 3000})
+    paused = node.kill_child(0, signal.SIGSTOP)
+    (path,) = Path(node.dir).rglob("control.sock")
+    with ThreadPoolExecutor() as pool, ExitStack() as stack:
+        stopping = pool.submit(node.cli, "stop", "-d", node.dir)
+        wait_for("the stop begins", lambda: "event=node.stopping" in node.log_text())
+        moved = path.rename(path.with_name("moved.sock"))
+        path.symlink_to(path)
+        for _ in range(CONTROL_CONNECTIONS_MAX):
+            stack.enter_context(socket.socket(socket.AF_UNIX)).connect(os.fspath(moved))
+        wait_for("an end", lambda: stopping.done() or not process_alive(paused))
+        assert not process_alive(paused)
+        moved.replace(path)
+        assert stopping.result().stdout == "stopped\n"
