@@ -4,6 +4,7 @@
  * another archive, the checksum fails and both arrays are read as empty. */
 #include "archived/ship/cache.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -16,6 +17,7 @@
 /* Raise this when a field of struct local_segment or struct listed changes its meaning. */
 #define CACHE_VERSION 1U
 #define URL_NAME      "url"
+#define DEVICE_OTHER  UINT64_MAX
 
 struct cache_head {
     uint64_t checksum;
@@ -87,10 +89,16 @@ bool cache_read_url(const struct config *config, uint64_t *ret_device)
     const size_t len = strlen(config->archive.url);
     const int fd =
         open(layout_path(config->dir, CACHE_DIR "/" URL_NAME).text, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
+    if (fd < 0 && errno == ENOENT)
         return false;
-    (void)!read(fd, text, sizeof text - 1);
-    close(fd);
+    if (fd >= 0) {
+        (void)!read(fd, text, sizeof text - 1);
+        close(fd);
+    }
+    if (text[0] == '\0') {
+        *ret_device = DEVICE_OTHER;
+        return true;
+    }
     if (strncmp(text, config->archive.url, len) != 0 || (text[len] != '\n' && text[len] != '\0'))
         return false;
     *ret_device = strtoull(text + len, NULL, 10);

@@ -16,6 +16,7 @@ void cache_write(const struct config *config, uint64_t generation, const struct 
                  const struct listing *listing);
 
 /* The file DIR/archive/url names the directory that this node has last found as its archive, and
- * that directory's device. Returns false unless it is archive.url. An unknown device is 0. */
+ * that directory's device. Returns false unless it is archive.url. An unknown device is 0. A file
+ * that is empty or can't be read counts as naming archive.url, on a device that no disk has. */
 bool cache_read_url(const struct config *config, uint64_t *ret_device);
 void cache_write_url(const struct config *config, uint64_t device);

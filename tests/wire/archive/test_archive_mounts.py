@@ -92,6 +92,24 @@ def test_erasures_wait_while_the_mount_point_is_empty(start: Start, share: Share
     assert marks_in(share.home) == marks.kept()
 
 
+@pytest.mark.parametrize("harm", [lambda note: note.touch(), Path.mkdir], ids=["empty", "unreadable"])
+def test_a_note_that_cannot_be_read_is_not_a_first_start(
+        start: Start, share: Share, harm: Callable[[Path], None]) -> None:
+    node = start(archiving(share.point))
+    stored = fill_archive(node, 1, 10)
+    node.stop()
+    note = Path(node.dir, "archive/url")
+    note.unlink()
+    harm(note)
+    share.unmount()
+    wait_archive_error(node.start(), "Mount its disk")
+    assert not list(share.point.iterdir())
+    node.stop()
+    share.mount()
+    stored += fill_archive(node.start(), 1, 10)
+    assert restored_events(start, share.point) == stored
+
+
 def test_a_folder_makes_an_empty_mount_point_the_archive(start: Start, share: Share) -> None:
     """The operator does as the error says. The node then expects the new file system, on which it refills an archive
     that was emptied."""
