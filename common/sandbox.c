@@ -73,6 +73,7 @@ struct ruleset {
 struct sandbox {
     long version;  /* Landlock's version; below 1 without Landlock */
     int ruleset;   /* the ruleset's descriptor, or -1 */
+    int error;     /* why a kernel with Landlock has made no ruleset, or 0 */
     uint64_t fs;   /* the file access rights that this version can deny */
     bool internet; /* allows TCP and UDP sockets */
     bool netlink;  /* allows listing the interfaces' addresses, for name resolution and mDNS */
@@ -84,6 +85,7 @@ struct filter {
     uint16_t len;
 };
 
+static bool has_seccomp(void);
 static long landlock_version(void);
 static struct sandbox begin(long version, bool internet, bool netlink);
 static void allow_own(struct sandbox *sandbox, const char *path, uint64_t access);
@@ -159,17 +161,23 @@ void sandbox_deny_io_uring(void)
 const char *sandbox_missing(void)
 {
     long version = landlock_version();
-    /* Probes with a filter at the address NULL: only a kernel that supports filters tries to read
-     * it, and fails with EFAULT. */
-    bool seccomp = prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, NULL) != 0 && errno == EFAULT;
-#ifndef ARCH
-    seccomp = false;
-#endif
+    bool seccomp = has_seccomp();
     if (version >= VERSION_FOR_BUCKETS)
         return seccomp ? NULL : "seccomp";
     if (version >= 1)
         return seccomp ? "Landlock for bucketd" : "Landlock for bucketd and seccomp";
     return seccomp ? "Landlock" : "Landlock and seccomp";
+}
+
+/* Probes with a filter at the address NULL: only a kernel that supports filters tries to read it,
+ * and fails with EFAULT. */
+static bool has_seccomp(void)
+{
+#ifdef ARCH
+    return prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, NULL) != 0 && errno == EFAULT;
+#else
+    return false;
+#endif
 }
 
 /* --- Files --- */
@@ -188,8 +196,10 @@ static struct sandbox begin(long version, bool internet, bool netlink)
     struct ruleset set = {.fs = sandbox.fs,
                           .net = version >= 4 && !internet ? NET_TCP : 0,
                           .scoped = version >= 6 ? SCOPED : 0};
-    if (version >= 1)
+    if (version >= 1) {
         sandbox.ruleset = (int)syscall(SYS_landlock_create_ruleset, &set, sizeof set, 0);
+        sandbox.error = sandbox.ruleset < 0 ? errno : 0;
+    }
     /* The C library reads these in every process. */
     allow(&sandbox, "/sys/devices/system/cpu", READ);
     allow(&sandbox, "/etc/localtime", READ);
@@ -308,11 +318,15 @@ static void enter(struct sandbox *sandbox, const struct log *log)
         log_warn(log, "sandbox.failed", "part=no_new_privs error=\"%s\"", strerror(errno));
     if (sandbox->ruleset >= 0) {
         landlock = syscall(SYS_landlock_restrict_self, sandbox->ruleset, 0) == 0;
-        if (!landlock)
-            log_warn(log, "sandbox.failed", "part=Landlock error=\"%s\"", strerror(errno));
+        sandbox->error = landlock ? 0 : errno;
         close(sandbox->ruleset);
     }
+    if (sandbox->error != 0)
+        log_warn(log, "sandbox.failed", "part=Landlock error=\"%s\"", strerror(sandbox->error));
     bool seccomp = restrict_calls(sandbox);
+    const int error = errno;
+    if (!seccomp && has_seccomp())
+        log_warn(log, "sandbox.failed", "part=seccomp error=\"%s\"", strerror(error));
     log_debug(log, "sandbox.entered", "landlock=%ld seccomp=%d", landlock ? sandbox->version : 0,
               seccomp);
 }

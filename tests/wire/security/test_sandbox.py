@@ -100,6 +100,15 @@ def test_an_old_kernel_denies_what_it_can(start_spied):
     node.stop()
 
 
+def test_a_sandbox_that_fails_is_reported(start):
+    node = start({"bucket.count": 1}, prefix=old_kernel.NO_MEMORY)
+    if "sandbox.partial" in node.log_text():
+        pytest.skip("this kernel has no Landlock")
+    for part in "Landlock", "seccomp":
+        line = f'event=sandbox.failed part={part} error="Cannot allocate memory"'
+        assert node.log_text().count(line) == len(node.children())
+
+
 def memory_has(pid: int, text: bytes) -> bool:
     with open(f"/proc/{pid}/maps", encoding="utf-8") as maps, open(f"/proc/{pid}/mem", "rb", buffering=0) as memory:
         for line in maps:
