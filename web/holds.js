@@ -12,7 +12,7 @@ import {copyable, count, make, seconds, table, visible} from "./parts.js";
 
 const OLD_MS = 1000, ROWS = 20;  // a younger transaction is about to end anyway
 
-let asking = false, refused = false, held = [];
+let asking = false, refused = false, held = [], unlisted = 0, silent = [];
 
 // Fetches the old transactions. A cluster without problems has none, so it isn't asked. After a refusal for lack of
 // permission, it is never asked again.
@@ -21,8 +21,12 @@ export async function lookAtHolds() {
   asking = true;
   try {
     const isWell = !node.cluster?.problems.length;
-    const all = isWell ? [] : pairs(await run("ETRANSACTIONS", "LIST")).transactions;
-    held = all.map(pairs).filter(one => one.age_ms >= OLD_MS);
+    const list = isWell ? {transactions: [], total: 0, unreachable: []} : pairs(await run("ETRANSACTIONS", "LIST"));
+    const old = list.transactions.map(pairs).filter(one => one.age_ms >= OLD_MS);
+    held = old.slice(0, ROWS);
+    // The reply has only the oldest ones. If all of those are old, the rest may be too.
+    unlisted = (old.length === list.transactions.length ? list.total : old.length) - held.length;
+    silent = list.unreachable;
   } catch (error) {
     refused = error.message.startsWith("This user");
     held = [];
@@ -40,5 +44,6 @@ export const holds = () => held.length > 0 &&
   make("section.holds", make("h2", "Held transactions"),
     make("p.dim", "Appends to their streams wait. They finish automatically when the deciding bucket is back."),
     table("Held transactions", ["Transaction", "Age#", "Bucket#", "Deciding bucket#", "Streams"],
-      held.slice(0, ROWS).map(row)),
-    held.length > ROWS && make("p.line", `${count(held.length - ROWS)} more: `, copyable(sierradb("transactions"))));
+      held.map(row)),
+    silent.map(bucket => make("p.dim", `Bucket ${bucket} didn't reply, so its holds aren't listed.`)),
+    unlisted > 0 && make("p.line", `${count(unlisted)} more: `, copyable(sierradb("transactions"))));

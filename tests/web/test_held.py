@@ -17,6 +17,7 @@ def test_a_held_transaction(start, open_page, tmp_path):
             assert row.inner_text().split()[-3:] == ["0", "1", SOURCE]
             [hold] = json_lines(node, "transactions")
             assert row.inner_text().split()[0] == hold["transaction_id"]
+            page.wait_for_selector(".holds >> text=Bucket 1 didn't reply, so its holds aren't listed.")
             page.screenshot(path=tmp_path / "held.png")
             assert findings(page, None) == []
         row.wait_for(state="detached")
