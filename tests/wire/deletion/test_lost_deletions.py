@@ -4,6 +4,7 @@ In the store, the event with SECRET is erased, but compaction hasn't come yet. T
 `$deletions`, lies in a later segment. `segments/erased` is the file in which a node notes how far compaction has come.
 `on_disk` finds the number of SECRET in a directory's files, and `marks_in` in an archive's objects."""
 
+import os
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -13,9 +14,10 @@ import pytest
 from shared.data_files import RUNS_CONFIG, flip
 from support.archive import archiving, marks_in, wait_archived
 from support.clocks import Clocks
+from support.cluster import Cluster, unstarted_cluster
 from support.marks import on_disk, wait_gone
 from support.node import Node, Start, wait_for
-from support.resp import Client, Error
+from support.resp import Client, Closed, Error
 
 CONFIG = RUNS_CONFIG | {"partition.count": 1, "deletion.within_ms": 86400000, "runs.content": "addresses"}
 QUICK = {"deletion.within_ms": 200}
@@ -122,6 +124,45 @@ def test_no_read_shows_what_a_lost_record_may_erase(store: Store, start: Start, 
     path.write_bytes(intact)
     with node.start().client() as client:
         assert not [read for read in READS if is_refused(client, read, store.event_id)]
+
+
+def refuses_all(node: Node, event_id: bytes) -> bool:
+    try:
+        with node.client() as client:
+            replies = client.pipeline([["XRANGE", STREAM, "-", "+"], ["EGET", event_id], ["EQUERY", "{7}"]])
+    except (ConnectionError, Closed):
+        return False
+    assert SECRET not in repr(replies)
+    return all(isinstance(reply, Error) and reply.code == "READERR" for reply in replies)
+
+
+def cut_short(path: Path) -> None:
+    os.truncate(path, path.read_bytes().index(b'"erased":[0]'))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_sealed", [False, True], ids=["active", "sealed"])
+@pytest.mark.parametrize("harm", [corrupt, cut_short, Path.unlink, remove_directory])
+def test_a_replica_without_a_quorum_shows_nothing_that_its_lost_record_may_erase(
+        start: Start, next_port: Callable[[], int], harm: Callable[[Path], None], is_sealed: bool) -> None:
+    """Such a replica serves stale reads, and no other one can repair it."""
+    config = CONFIG | {"partition.count": 4, "replication.stale_after_ms": 1000}
+    with Cluster(unstarted_cluster(start, next_port, 3, config)) as cluster:
+        cluster.start()
+        node = cluster.nodes[0]
+        with node.client() as client:
+            event_id = client.ok("EAPPEND", STREAM, "Registered", "PAYLOAD", SECRET, "TAGS", "private")["event_id"]
+            fill(client, "first")
+            client.ok("EERASE", STREAM, "VERSIONS", 0)
+            client.ok("EAPPEND", "later", "Noted")
+            if is_sealed:
+                fill(client, "second")
+            assert client.ok("XLEN", "later") == 1
+        for each in cluster.nodes:
+            each.stop()
+        harm(segment_with(node, b'"erased":[0]'))
+        node.start(wait=False)
+        wait_for("it has stopped waiting for a quorum", lambda: refuses_all(node, event_id), every=0.1)
 
 
 @pytest.mark.slow
