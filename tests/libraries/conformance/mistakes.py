@@ -72,7 +72,7 @@ PYTHON = {
                                              "len(rejected) == len(self)", "hides_no"),
     "a refusing connection is kept": ("session", "refusal.code in OF_SERVER", "False", "behind_a_balancer"),
     "an upload is silence": ("transfers", "PIECE_BYTES = 32 << 10", "PIECE_BYTES = 32 << 20", "slow_transfer"),
-    "a full node is final": ("session", '"WRITEERR", "CONNECTION"}', '"WRITEERR"}', "full_node"),
+    "a full node is final": ("session", "refusal, not rejection", "refusal, False", "full_node"),
     "idle connections stay": ("blocking_connections", "timer.start()", "pass", "idle_connections_are"),
     "one bucket takes the pool": ("places", "0.5, 0.2", "0.5, 1", "stopped_bucket"),
     "the only bucket gets only a share": ("places", "buckets > 1", "buckets > 0", "only_bucket"),
