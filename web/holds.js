@@ -43,7 +43,6 @@ const row =
 export const holds = () => held.length > 0 &&
   make("section.holds", make("h2", "Held transactions"),
     make("p.dim", "Appends to their streams wait. They finish automatically when the deciding bucket is back."),
-    table("Held transactions", ["Transaction", "Age#", "Bucket#", "Deciding bucket#", "Streams"],
-      held.map(row)),
+    table("Held transactions", ["Transaction", "Age#", "Bucket#", "Deciding bucket#", "Streams"], held.map(row)),
     silent.map(bucket => make("p.dim", `Bucket ${bucket} didn't reply, so its holds aren't listed.`)),
     unlisted > 0 && make("p.line", `${count(unlisted)} more: `, copyable(sierradb("transactions"))));

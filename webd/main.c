@@ -81,6 +81,9 @@ static const char *token_of(const struct webd *webd, struct MHD_Connection *conn
 static bool find_login(struct webd *webd, struct MHD_Connection *connection,
                        struct login *ret_login);
 static enum MHD_Result log_out(struct webd *webd, struct MHD_Connection *connection);
+static struct resp_client *open_netd(const struct webd *webd, struct MHD_Connection *connection,
+                                     const struct login *login, char error[static 256],
+                                     bool *ret_refused);
 static struct resp_client *dial(struct webd *webd, struct MHD_Connection *connection,
                                 const struct login *login, enum MHD_Result *ret_answered);
 
@@ -239,7 +242,7 @@ static enum MHD_Result get_state(struct webd *webd, struct MHD_Connection *conne
     char error[256];
     bool refused;
     enum sight sight = login->sight;
-    struct resp_client *netd = netd_open(webd->config, login, NETD_S_MAX, error, &refused);
+    struct resp_client *netd = open_netd(webd, connection, login, error, &refused);
     if (refused)
         return log_out(webd, connection);
     /* Without a reply it is as it was: who looks may want to know why. */
@@ -388,17 +391,9 @@ static enum MHD_Result post_login(struct webd *webd, struct MHD_Connection *conn
         return answer_error(connection, MHD_HTTP_BAD_REQUEST, "expected a user and a password");
     snprintf(login.user, sizeof login.user, "%s", user);
     snprintf(login.password, sizeof login.password, "%s", password);
-    bool is_open = false;
-    if (strcmp(user, "default") == 0 && webd->config->network.users_file[0] != '\0' &&
-        !passes(webd, connection, gate_is_near) && !netd_ask_open(webd->config, &is_open))
-        return answer_error(connection, MHD_HTTP_SERVICE_UNAVAILABLE, "netd doesn't answer");
-    if (is_open)
-        return answer_error(connection, MHD_HTTP_FORBIDDEN,
-                            "the user default has no password: it may only come from the node's "
-                            "own machine, as http://localhost");
     char error[256];
     bool refused;
-    struct resp_client *netd = netd_open(webd->config, &login, NETD_S_MAX, error, &refused);
+    struct resp_client *netd = open_netd(webd, connection, &login, error, &refused);
     if (netd == NULL)
         return answer_error(connection, refused ? MHD_HTTP_FORBIDDEN : MHD_HTTP_SERVICE_UNAVAILABLE,
                             error);
@@ -470,13 +465,37 @@ static enum MHD_Result log_out(struct webd *webd, struct MHD_Connection *connect
     return answer_error(connection, MHD_HTTP_UNAUTHORIZED, "log in again");
 }
 
+/* As netd_open. netd takes each browser for local, so this refuses another machine the user default
+ * while that has no password. It asks after the login, which netd ends if the password goes later.
+ */
+static struct resp_client *open_netd(const struct webd *webd, struct MHD_Connection *connection,
+                                     const struct login *login, char error[static 256],
+                                     bool *ret_refused)
+{
+    struct resp_client *netd = netd_open(webd->config, login, NETD_S_MAX, error, ret_refused);
+    if (netd == NULL || strcmp(login->user, "default") != 0 ||
+        webd->config->network.users_file[0] == '\0' || passes(webd, connection, gate_is_near))
+        return netd;
+    bool is_open = false;
+    const bool is_known = netd_ask_open(webd->config, &is_open);
+    if (is_known && !is_open)
+        return netd;
+    netd_close(netd);
+    *ret_refused = is_known;
+    snprintf(error, 256, "%s",
+             is_known ? "the user default has no password: it may only come from the node's own "
+                        "machine, as http://localhost"
+                      : "netd doesn't answer");
+    return NULL;
+}
+
 /* NULL: the browser has got an answer. */
 static struct resp_client *dial(struct webd *webd, struct MHD_Connection *connection,
                                 const struct login *login, enum MHD_Result *ret_answered)
 {
     char error[256];
     bool refused;
-    struct resp_client *netd = netd_open(webd->config, login, NETD_S_MAX, error, &refused);
+    struct resp_client *netd = open_netd(webd, connection, login, error, &refused);
     if (netd == NULL)
         *ret_answered = refused ? log_out(webd, connection)
                                 : answer_error(connection, MHD_HTTP_SERVICE_UNAVAILABLE, error);

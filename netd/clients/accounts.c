@@ -18,6 +18,7 @@
 #define CHANGES_MAX 100u
 
 static void log_warnings(const struct clients *clients, const struct users *users);
+static bool keeps_login(const struct client *client, const struct user *now);
 static void log_changes(const struct log *log, const struct users *before, const struct users *now);
 static void end(struct client *client);
 static void log_refusal(const struct log *log, const struct refusal *refusal, uint64_t count);
@@ -85,8 +86,7 @@ void accounts_take_over(struct clients *clients, struct users *users)
         if ((client->account == NULL && !is_former) || client->closing)
             continue;
         struct user *now = is_former ? NULL : users_find(users, span_str(client->account->name));
-        if (!is_former && user_keeps(client->account, client->account_mark, now) &&
-            account_admits(client, now)) {
+        if (!is_former && keeps_login(client, now)) {
             account_set(client, now, client->account_mark);
         } else { /* Even after QUIT, a blocked read keeps a connection and its subscriptions. */
             ended += !client->no_more;
@@ -97,6 +97,15 @@ void accounts_take_over(struct clients *clients, struct users *users)
         log_changes(clients->log, before, users);
     log_info(clients->log, "users.read", "users=%u connections_ended=%lu", users->count, ended);
     users_free(before);
+}
+
+/* Without a password, the user default is only for this machine. A login with its former password
+ * may come from another one, also through the console. */
+static bool keeps_login(const struct client *client, const struct user *now)
+{
+    return user_keeps(client->account, client->account_mark, now) &&
+           !(now->nopass && client->account_mark != 0 &&
+             client->clients->config->network.protected && strcmp(now->name, USERS_DEFAULT) == 0);
 }
 
 /* Both lists are in the order of names. */
@@ -159,16 +168,6 @@ void account_set(struct client *client, struct user *user, uint64_t mark)
     if (user != NULL)
         client->user = client->account->name;
     user_release(before);
-}
-
-bool account_is_near(const struct client *client)
-{
-    return client->own_machine || !client->clients->config->network.protected;
-}
-
-bool account_admits(const struct client *client, const struct user *user)
-{
-    return !user->nopass || account_is_near(client) || strcmp(user->name, USERS_DEFAULT) != 0;
 }
 
 void accounts_refused(const struct client *client, struct span user, const char *command)

@@ -38,9 +38,5 @@ void accounts_print_stats(const struct accounts *accounts, struct buf *out);
 
 /* Sets the connection's user. NULL means that it has none, or that its user may do everything. */
 void account_set(struct client *client, struct user *user, uint64_t mark);
-/* Tells whether network.protected lets this client be the user default without a password. */
-bool account_is_near(const struct client *client);
-/* Returns false for the user default without a password, unless the client is near. */
-bool account_admits(const struct client *client, const struct user *user);
 /* Logs that this user was refused a command, or the login if `command` is NULL. */
 void accounts_refused(const struct client *client, struct span user, const char *command);

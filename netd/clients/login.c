@@ -31,6 +31,12 @@ static struct user *default_user(const struct clients *clients)
                                      : NULL;
 }
 
+/* Clients without a password may be served. */
+static bool is_near(const struct client *client)
+{
+    return client->own_machine || !client->clients->config->network.protected;
+}
+
 void login_note_full(struct clients *clients)
 {
     clients->stats.rejected++;
@@ -95,7 +101,7 @@ bool login_is_needless(const struct client *client)
     const struct user *user = default_user(clients);
     bool open =
         user != NULL ? user->on && user->nopass : clients->config->network.password[0] == '\0';
-    return open && account_is_near(client) && !client->on_trial;
+    return open && is_near(client) && !client->on_trial;
 }
 
 bool login_is_denied(const struct client *client)
@@ -147,7 +153,8 @@ static bool check_account(const struct client *client, struct span user, struct 
         return false;
     ret_identity->name = account->name;
     ret_identity->account = account;
-    return account_admits(client, account);
+    /* Without a password the user default is for those who need no login. */
+    return ret_identity->mark != 0 || is_near(client) || !span_equal(user, span_str(USERS_DEFAULT));
 }
 
 static void refuse_trial(struct client *client, struct request *request)

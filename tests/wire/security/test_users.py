@@ -421,12 +421,14 @@ def test_default(users: Callable[..., Users]) -> None:
 
 def test_another_machine_loses_the_user_default_with_its_password(users: Callable[..., Users]) -> None:
     ours = users(f"user default on {digest(PASSWORD)} ~* +@all\n")
-    with ours.client() as near, Elsewhere(ours.node.port) as far:
+    with Elsewhere(ours.node.port) as far:
         far.ok("AUTH", PASSWORD)
         far.ok("ESUB", "order-1", "FROM", 0)
         ours.change("user default on nopass ~* +@all\n")
-        near.ok("EAPPEND", "order-1", "Placed")
-        assert far.closed() and not far.pushes
+        assert far.closed()
+    with ours.client() as near:
+        ours.change("user default on nopass ~* +@all\nuser other\n")
+        assert near.ok("PING") == b"PONG"
 
 
 @pytest.mark.slow

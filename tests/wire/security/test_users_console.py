@@ -99,6 +99,17 @@ def test_a_text_that_can_not_be_read_is_not_called_missing(console: Callable[[st
     assert status == 503
 
 
+def test_another_machine_is_logged_out_when_default_loses_its_password(console: Callable[[str], Console]) -> None:
+    node, port, path = console("user other\n")
+    far = second_address()
+    watching, running, near = (log_in(port, "default", "right", source=source) for source in (far, far, "127.0.0.1"))
+    assert running.post("/api/run", ["PING"], source=far)[0] == 200
+    write_users(path, "user default on nopass ~* +@all\n")
+    wait_for("the change", lambda: "event=user.changed" in node.log_text())
+    assert watching.get("/api/watch", source=far)[0] == running.post("/api/run", ["PING"], source=far)[0] == 401
+    assert near.run("PING") == "PONG"
+
+
 def test_default_without_password_is_for_this_machine(console: Callable[[str], Console]) -> None:
     """netd sees every browser as local, because webd is. So webd itself must refuse remote logins without a
     password."""
