@@ -26,8 +26,8 @@
 /* The hub stays subscribed this long without readers, for clients that poll with BLOCK. */
 #define LINGER_MS 1000U
 #define RETRY_MS  200U
-/* Queues that hold a deletion are dropped after this time, because it may have erased their events.
- */
+/* After a stall of this length, queues that hold a deletion are dropped instead of merged, because
+ * it may have erased their events. */
 #define DELETED_STALL_MS 1000U
 /* Polls are spaced so that a netd sends at most about this many close_req a millisecond. */
 #define CLOSES_PER_MS 4U
@@ -264,8 +264,6 @@ void live_tick(struct live *live)
     const uint64_t now_ms = live->base->now_ms;
     if (live->is_following && live->readers == 0 && now_ms >= live->stop_at_ms)
         stop(live);
-    if (live->deleted >= live->next && live_lag_ms(live, now_ms) >= DELETED_STALL_MS)
-        skip_queued(live);
     if (!live->is_following || now_ms < live->retry_at_ms)
         return;
     live->retry_at_ms = now_ms + RETRY_MS;
@@ -350,6 +348,9 @@ void live_run(struct live *live)
         return;
     live->has_news = false;
     const uint64_t covered = find_covered(live);
+    if (covered >= live->next && live->deleted >= live->next &&
+        live_lag_ms(live, live->base->now_ms) >= DELETED_STALL_MS)
+        skip_queued(live);
     if (live->queued_bytes > 0)
         merge_up_to(live, max_u64(covered, live->next - 1));
     if (idle_readers_may_end(&live->idle_readers, max_u64(live->newest, live->next - 1)))

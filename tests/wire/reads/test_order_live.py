@@ -19,6 +19,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from shared.metrics import metrics_of
 from support import ids
 from support.node import Node, Start, wait_for
 from support.ordered import Stored, append, id_of, of_event, of_key, of_xread, pushed, read_all, scan_all, shop
@@ -255,7 +256,7 @@ def test_readers_wait_for_a_bucket_and_go_on(start: Start) -> None:
 
 @pytest.mark.slow
 def test_what_was_erased_while_readers_waited_is_not_pushed(start: Start) -> None:
-    """The other buckets' events wait in netd while one is paused, but for no more than a second after a deletion."""
+    """The other buckets' events wait in netd while one is paused. The deletion must not hide that lag."""
     node = start({"deletion.streams": "*", "deletion.within_ms": 200})
     stream = ids.stream_in_partition("person-", 1)
     with node.client() as client, node.client() as live:
@@ -265,6 +266,7 @@ def test_what_was_erased_while_readers_waited_is_not_pushed(start: Start) -> Non
         append(client, [(stream, "Secret")])
         client.ok("XDEL", stream, "1-1")
         assert live.silent(2), live.pushes
+        assert metrics_of(node)["order_lag_seconds"] > 1.5
         os.kill(pid, signal.SIGCONT)
         assert [event[2] for event in pushed(live, 2)] == ["$erased", "Erased"]
 
