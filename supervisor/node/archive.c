@@ -140,6 +140,7 @@ void archive_on_cluster(struct node *node, const struct msg_cluster_reply *clust
                               (int64_t)node_now_ms(), clock_wall_ms());
     (void)archive_find_peer(cluster, &peer);
     health->peer = peer.node;
+    health->storages_differ = archive_erasures_of(cluster, 0).waits == ARCHIVE_WAIT_SHARED;
     replace(&health->peer_checks, gossip_note_of(peer.note).checks);
     const uint64_t bytes = find_backlog(node, &buckets).bytes;
     if (bytes == 0 || bytes > health->peak_bytes) {
@@ -344,9 +345,12 @@ static unsigned count_stuck_erasures(const struct node *node)
     unsigned count = 0;
     for (unsigned i = 1; i < node->supervisor.count; i++) {
         const struct node_child *child = &node->children[i];
-        count += child->erasing_ms != 0 && !node->supervisor.children[i].released &&
-                 (archive_wait_needs_operator(find_shipped(node, child).waits) ||
-                  node_now_ms() - child->erasing_ms > wait_ms_max);
+        const bool is_stuck = child->erasing_ms != 0 &&
+                              (archive_wait_needs_operator(find_shipped(node, child).waits) ||
+                               node_now_ms() - child->erasing_ms > wait_ms_max);
+        const bool is_unconfirmed = node->archive_health.storages_differ &&
+                                    child->stats.bucket.leads && child->stats.bucket.erased_idx > 0;
+        count += (is_stuck || is_unconfirmed) && !node->supervisor.children[i].released;
     }
     return count;
 }

@@ -76,6 +76,7 @@ struct archive_health {
     uint64_t cluster_asked_ms, position_asked_ms; /* netd, by anybody */
     uint64_t peer;                                /* see archive_find_peer */
     struct buf peer_checks;
+    bool storages_differ;         /* among the nodes, so that no erasure is confirmed */
     uint64_t peak_bytes, peak_ms; /* the largest backlog since there was none, and when */
 };
 

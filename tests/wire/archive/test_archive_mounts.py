@@ -130,6 +130,10 @@ def test_a_folder_makes_an_empty_mount_point_the_archive(start: Start, share: Sh
     assert restored_events(start, share.point) == stored
 
 
+def count_stuck(nodes: list[Node]) -> int:
+    return sum(node.total("archive_erasures_stuck") for node in nodes)
+
+
 def test_erasures_wait_while_a_new_node_lacks_the_mount(tmp_path: Path, next_port: Callable[[], int]) -> None:
     """That node has never seen the true directory, so only the nodes' comparison of their storages can tell."""
     url, marks = tmp_path / "archive", Marks(PEOPLE, 500)
@@ -145,9 +149,11 @@ def test_erasures_wait_while_a_new_node_lacks_the_mount(tmp_path: Path, next_por
             marks.erase(client, range(0, 500, 41))
             wait_erasure_blocked(first, "different storages")
             assert {client.ok("EERASED", person)["entry"] for person in PEOPLE} == {0}
+            wait_for("the metric", lambda: count_stuck(cluster.nodes) > 0, every=0.1)
         last.stop()
         last.config = first.config
         last.start()
         wait_gone(first)
         wait_archived(first)
+        wait_for("the metric's end", lambda: count_stuck(cluster.nodes) == 0, every=0.1)
         assert marks_in(url) == marks.kept()
