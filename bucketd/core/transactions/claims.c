@@ -80,6 +80,7 @@ const char *claims_problem(const struct transactions *transactions,
         qsort(list, count, sizeof *list, compare_claims);
     /* Only one key's events may share a stream. */
     for (size_t i = 1; i < count && problem == NULL; i++) {
+        ASSERT((size_t)list[i].kind < sizeof problems / sizeof *problems);
         if (claim_compare(&list[i], &list[i - 1]) == 0 &&
             (list[i].kind != CLAIM_STREAM || list[i].key_index != list[i - 1].key_index))
             problem = problems[list[i].kind];
