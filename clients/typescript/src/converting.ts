@@ -318,6 +318,7 @@ function reasonOf(error: unknown): string {
 function isOfLibrary({ type, stream }: { type: string; stream: string }): boolean {
   return (
     type.startsWith("$") ||
+    stream.startsWith("$deletions") ||
     type === "ScheduleCancelled" ||
     (type === KEY_TYPE && stream.startsWith(keyStreamOf(""))) ||
     (type === "Snapshot" && bareName(stream).startsWith("folded-"))

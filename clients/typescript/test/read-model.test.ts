@@ -149,6 +149,22 @@ describe("a read model on SQLite", () => {
     deepEqual([failure, failedAt], ["DecodingError", position]);
   });
 
+  it("erases although the codec has aliases that are the types of the server's records", async () => {
+    const sql = new Sqlite(":memory:");
+    const codec = jsonCodec<Person>({ Named: { aliases: ["Erased"] }, Left: { aliases: ["Deleted"] } });
+    using typed = new Client(store.url, { ...PATIENT, codec });
+    const erased: string[] = [];
+    const erase = (_: Database, { stream }: { stream: string }) => void erased.push(stream);
+    const model = typed.readModel("alias", () => sql, { match: ["alias-*"], setup() {}, apply() {}, erase });
+    void model.start();
+    await store.add("alias-1");
+    await model.waitFor(await store.add("alias-2"), PATIENT);
+    await typed.erase("alias-1");
+    await typed.erase("alias-2", { versions: [0] });
+    await model.waitFor(await store.add("alias-3"), PATIENT);
+    deepEqual(erased, ["alias-1", "alias-2"]);
+  });
+
   it("commits nothing that a handler writes after its own rollback", async () => {
     const sql = new Sqlite(":memory:");
     const apply = (own: Database) => {
