@@ -18,6 +18,8 @@ import { mayHaveVersion, Scan, scan } from "./scanning.js";
 import type { Limits, RequestOptions, Session } from "./session.js";
 
 const PIPELINE_KEYS_MAX = 1000;
+// These refusals concern one stream, so they leave the other keys usable.
+const OF_ONE_KEY = new Set(["NOPERM", "READERR"]);
 const KEY_FIELDS = ["FIELDS", 2, "event_name", "payload"];
 const ONLY_VERSION = Buffer.from('{"sealed_version":1}');
 const MISSING = "is missing";
@@ -116,7 +118,7 @@ export class Keyring {
       const replies = await this.session.request(commands, { stream: streams[0], traffic, ...limits });
       for (const [index, subject] of subjects.entries()) keys.set(subject, this.#keyIn(subject, replies[index]));
     } catch (error) {
-      if (!(error instanceof RefusedError)) throw error;
+      if (!(error instanceof RefusedError && OF_ONE_KEY.has(error.code))) throw error;
       if (subjects.length === 1) keys.set(subjects[0] as string, error);
       else await Promise.all(subjects.map((subject) => this.#readInto(keys, [subject], limits)));
     }

@@ -319,6 +319,19 @@ def test_an_outage_of_the_keys_fails_the_read(app, hasty, lossy, place):
     assert values(db.read(place.stream)) == [VALUE]
 
 
+def test_a_refused_login_is_no_fault_of_a_key(app, hasty, lossy, place):
+    """An application may pass over an event that it can't decode, so the read itself must fail. (Scenario P9.)"""
+    def refuse(request):
+        if names_a_key(request):
+            proxy.replies[request[0]] = [b"-WRONGPASS invalid username-password pair or user is disabled.\r\n"]
+
+    app.append(place.order(place.ann))
+    proxy = lossy[0]
+    proxy.before_request = refuse
+    with pytest.raises(RefusedError, match="WRONGPASS"):
+        list(hasty.read(place.stream))
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("loop", ["follow", "project", "work"])
 def test_a_loop_outlasts_an_outage_of_the_keys(app, hasty, lossy, place, loop):
