@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from typing import Any, TypeVar
 
-from .errors import Error, MisuseError, Park
+from .errors import DecodingError, Error, MisuseError, Park
 from .hooks import Hooks
 from .model import Event
 
@@ -27,6 +27,8 @@ def own_error(error: E) -> E:
 
 def summary_of(error: BaseException, *, is_discreet: bool) -> str:
     """Returns the class of an exception, and its text if that may be shown."""
+    if is_discreet and isinstance(error, DecodingError) and error.__cause__:  # Its text quotes that of its cause.
+        error = DecodingError(error.stream, error.version, error.type, type(error.__cause__).__name__)
     is_shown = not is_discreet or isinstance(error, Error | MisuseError | Park) or OWN in vars(error)
     return f"{type(error).__name__}: {error}" if is_shown else type(error).__name__
 

@@ -26,6 +26,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from personal import SECRET, VALUE, PersonalStore, Place
 from sierradb import Client, Codec, DecodingError, Event, Group, NewEvent, Personal, Snapshots
+from sierradb.discretion import trace_of
 from sierradb.opentelemetry import TracingHooks
 from sierradb.testing import given
 from support.timing import DEADLINE_S
@@ -426,6 +427,16 @@ def test_an_error_of_decoding_has_the_field_and_the_class_but_no_text() -> None:
     assert "ValueError in Address.since" in refusal_of(lambda: Codec(Placed).decode(event), DecodingError)
     event = Event.of(NewEvent("s", "Placed", {"cents": 1, "to": Personal("c1", {"street": "", VALUE: 1})}))
     refusal_of(lambda: Codec(Placed, strict=True).decode(event), DecodingError)
+
+
+def test_a_client_with_a_secret_logs_no_text_of_an_upcaster_of_plain_events() -> None:
+    made = dataclasses.make_dataclass("Born", [("day", date)])
+    codec = Codec(made)
+    codec.upcaster(made, 1)(lambda old: {"day": date.fromisoformat(old["day"])})
+    with pytest.raises(DecodingError, match=VALUE) as raised:
+        codec.decode(stored("Born", {"day": VALUE}))
+    trace = trace_of(raised.value)
+    assert VALUE not in trace and "can't decode Born at version 0" in trace
 
 
 def test_metadata_that_merely_contains_an_object_is_neither_marked_nor_changed() -> None:

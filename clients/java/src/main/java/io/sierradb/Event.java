@@ -96,7 +96,7 @@ public final class Event<E> implements Batch.Item<E> {
       opener.notice(payload);
       return codec.decode(payload);
     } catch (RuntimeException e) {
-      throw new DecodingException(stream(), version(), type(), e);
+      throw opener.opens() ? discreetly(e) : new DecodingException(stream(), version(), type(), e);
     }
   }
 
@@ -195,9 +195,14 @@ public final class Event<E> implements Batch.Item<E> {
       var open = new Payload(stored.type(), stored.schemaVersion(), opened.payload());
       return Forms.OF_SEALED_EVENT.with(opened, () -> codec.decode(open));
     } catch (RuntimeException e) {
-      String problem = e instanceof Refusal ? e.getMessage() : e.getClass().getName();
-      throw new DecodingException(stream(), version(), type(), problem, null);
+      throw discreetly(e);
     }
+  }
+
+  /** The message of a codec's or an upcaster's exception may quote a personal value. */
+  private DecodingException discreetly(RuntimeException e) {
+    String problem = e instanceof Refusal ? e.getMessage() : e.getClass().getName();
+    return new DecodingException(stream(), version(), type(), problem, null);
   }
 
   /** Tells whether this is a fold's cached state, which the libraries store in such streams. */

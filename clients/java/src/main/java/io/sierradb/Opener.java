@@ -72,6 +72,11 @@ final class Opener {
     }
   }
 
+  /** Tells whether the client has a secret. */
+  boolean opens() {
+    return hasSecrets && !leavesSealed;
+  }
+
   /** Returns the payload of an event that has {@code sealed_version}, as its codec gets it. */
   Forms.Opened open(Payload stored) {
     Forms found = scans.get(stored.bytes());

@@ -235,6 +235,8 @@ final class PersonalTest {
         };
     var upcasting = JsonCodec.of(AsTexts.class).withUpcaster(AsTexts.class, 1, failing);
     assertQuiet(DecodingException.class, () -> last(upcasting));
+    db.withCodec(JsonCodec.of(AsText.class)).append(NewEvent.of(stream, new AsText(1, VALUE)));
+    assertQuiet(DecodingException.class, () -> last(upcasting));
   }
 
   @Test
