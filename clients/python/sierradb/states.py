@@ -22,9 +22,10 @@ def is_faithful(state: Any, copy: Any) -> bool:
         return False
     pairs = [(state, copy)]
     mutables: dict[int, Any] = {}  # the copy of each mutable part seen so far, by that part's id
+    walked: dict[tuple[int, int], object] = {}  # A part may refer back to its owner. The values keep the ids in use.
     while pairs:
         own, other = pairs.pop()
-        if own is other:
+        if own is other or (id(own), id(other)) in walked:
             continue
         if type(own) is not type(other):
             return False
@@ -32,6 +33,7 @@ def is_faithful(state: Any, copy: Any) -> bool:
             others = parts_of(other) or []
             if len(parts) != len(others) or (is_mutable(own) and mutables.setdefault(id(own), other) is not other):
                 return False
+            walked[id(own), id(other)] = own, other
             pairs += zip(parts, others, strict=True)
         elif own != other or (isinstance(own, datetime) and own.tzinfo != other.tzinfo):
             return False

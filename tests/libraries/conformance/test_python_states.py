@@ -12,6 +12,7 @@ import pytest
 from driven import Driven
 from sierradb import Client, Codec, Event, Group, NewEvent, RefusedError, Snapshots
 from sierradb.folding import Cache, snapshots_of
+from sierradb.states import is_faithful
 from sierradb.testing import temporary_node
 from support.node import build_dir
 from support.timing import DEADLINE_S
@@ -143,3 +144,24 @@ def test_a_bare_version_is_no_list_of_versions_to_erase(db, name, version):
     db.append(NewEvent(name, "E"), NewEvent(name, "E"))
     with pytest.raises(TypeError, match="not iterable"):
         db.erase(name, version)
+
+
+@dataclass
+class Line:
+    order: object = field(default=None, init=False, compare=False, repr=False)
+
+
+@dataclass
+class Order:
+    lines: list[Line]
+
+    def __post_init__(self):
+        for line in self.lines:
+            line.order = self
+
+
+def test_a_part_of_a_state_may_refer_back_to_its_owner():
+    state, copy = Order([Line()]), Order([Line()])
+    assert is_faithful(state, copy)
+    copy.lines[0].order = Order([Line()])
+    assert not is_faithful(state, copy)
