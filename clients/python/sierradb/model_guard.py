@@ -29,6 +29,7 @@ class Guard:
     def __init__(self, link: Link) -> None:
         self._link, self._is_async = link, link.database.links.is_async
         self._has_committed = self._has_rolled_back = False
+        self.may_have_committed = False  # Some handler has begun a call that commits.
         self._coroutines: list[tuple[Any, Any]] = []  # each as the handler has it, and as the driver has made it
         self._pending: list[Pending] = []
         self._runner, self._has_ended = self._caller(), False
@@ -41,7 +42,9 @@ class Guard:
         return Guarded(self, value) if is_of_driver else value
 
     def end_handler(self) -> bool:
-        """Raises if the handler has rolled back, or hasn't awaited a call. Returns whether it has committed."""
+        """Raises if the handler has ended or aborted the transaction, or hasn't awaited a call.
+
+        Returns whether it has committed."""
         while self._coroutines:
             outer, inner = self._coroutines.pop()
             if outer.cr_frame:  # A coroutine that has ended has no frame.
@@ -53,6 +56,9 @@ class Guard:
             if not (pending := self._pending.pop()).is_used:
                 raise own_error(TypeError(f"the handler hasn't awaited, entered or read the result of {pending.name}"))
         self._check()
+        if self._link.is_aborted():  # The next handler would fail for it.
+            advice = "the handler has caught an error that has aborted the transaction: use a savepoint"
+            raise own_error(RuntimeError(advice))
         has_committed, self._has_committed = self._has_committed, False
         return has_committed
 
@@ -81,6 +87,7 @@ class Guard:
                 if commits and self._link.is_aborted():  # PostgreSQL would answer the commit by a rollback.
                     self._has_rolled_back = True
                 self._check()
+                self.may_have_committed |= commits
             result = function(*arguments, **options)
             if self._has_ended and name != "close":  # The batch may have ended during the call.
                 self._refuse_late()

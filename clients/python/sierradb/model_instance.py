@@ -239,10 +239,12 @@ class Instance:
             self._count = min(2 * self._count, PAGE_EVENTS) if page.items else self._count
         except Exception as error:
             guard.end_batch(None)
-            yield from self._fail(row, mark, page, item, error)
+            yield from self._fail(row, mark, page, item, error, was_unlocked=guard.may_have_committed)
         self._is_in_batch = False
 
-    def _fail(self, row: Row, mark: str, page: Page, item: Item | None, error: Exception) -> Operation[None]:
+    def _fail(
+        self, row: Row, mark: str, page: Page, item: Item | None, error: Exception, *, was_unlocked: bool
+    ) -> Operation[None]:
         """Rolls a failed batch back, and narrows the next one. If that isn't possible, the failure is recorded.
 
         After a handler's error, the next batch has only the earlier items. An error after the handlers, as of a
@@ -262,7 +264,8 @@ class Instance:
         if 0 < count < self._count:
             self._count, self._is_caught_up = count, False
             return
-        yield from self.table.note_failure(row, mark, error, suspects[0] if len(suspects) == 1 else None)
+        position = suspects[0] if len(suspects) == 1 else None
+        yield from self.table.note_failure(row, mark, error, position, was_unlocked=was_unlocked)
         raise BatchError from error
 
     def _stand_by(self, row: Row) -> Operation[None]:

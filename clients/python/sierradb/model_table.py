@@ -178,12 +178,16 @@ class Table:
         yield from self._begin()
         yield from self._replace_mark(mark, f"checkpoint = {literal(mark)}")
 
-    def note_failure(self, row: Row, mark: str, error: BaseException, position: int | None) -> Operation[None]:
+    def note_failure(
+        self, row: Row, mark: str, error: BaseException, position: int | None, *, was_unlocked: bool = False
+    ) -> Operation[None]:
         """Records why the batch after this row has failed, unless the row has moved since.
 
-        `setup` starts from nothing, so it may run again even if it has committed, as sqlite3's `executescript` does."""
+        `setup` starts from nothing, so it may run again even if it has committed, as sqlite3's `executescript` does.
+        It then `was_unlocked`, and may have emptied tables that another instance was filling after a reset. So all
+        instances begin anew."""
         columns = f"failure = {literal(class_of(error))}, failed_at = {'NULL' if position is None else position}"
-        condition = unchanged(row, row.checkpoint, *[mark] * row.is_new)
+        condition = "1 = 1" if row.is_new and was_unlocked else unchanged(row, row.checkpoint, *[mark] * row.is_new)
         yield from self._change(f"checkpoint = {literal(row.checkpoint)}, {columns}", condition)
 
     def tear(self, error: Exception) -> Operation[bool]:

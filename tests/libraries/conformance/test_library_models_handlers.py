@@ -137,14 +137,16 @@ def test_a_handler_that_rolls_back_fails(define, sql, writer, name, payload):
 
 
 @slow
-def test_a_handler_that_swallows_an_error(define, sql, writer, name):
+@pytest.mark.parametrize("payload", [0, 1])
+def test_a_handler_that_swallows_an_error(define, sql, writer, name, payload):
     """PostgreSQL has aborted the transaction, and would answer COMMIT by a rollback. The other databases have undone
-    only that statement. (Scenario M3.)"""
+    only that statement. An operator may skip the event that the status blames. (Scenario M3.)"""
     model = define(sql)
     add(writer, f"{name}-a", 0, 1)
-    instance = model.start(at(1, ["swallow", BAD_SQL]))
+    positions = [event.position for event in writer.read(f"{name}-a")]
+    instance = model.start(at(payload, ["swallow", BAD_SQL]))
     if sql.kind == "postgresql":
-        model.wait_until("failing")
+        assert model.wait_until("failing").failed_at in (None, positions[payload])
         assert model.column() == []
         instance.deploy()
     model.assert_exact(name)

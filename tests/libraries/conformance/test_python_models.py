@@ -459,6 +459,31 @@ def test_a_setup_that_commits_and_fails_runs_again(db, define, embedded, add):
 
 
 @slow
+def test_a_setup_that_commits_and_is_overtaken_makes_all_begin_anew(db, define, embedded, add):
+    """Its commit has given up the lock. After a reset, it empties the table that another instance has filled."""
+    is_unlocked, may_go_on, has_emptied = threading.Event(), threading.Event(), threading.Event()
+
+    def setup(sql):
+        sql.executescript(CREATE)
+        is_first = not is_unlocked.is_set()
+        is_unlocked.set()
+        assert not is_first or may_go_on.wait(DEADLINE_S)
+        sql.executescript("DELETE FROM seen")
+        if is_first:
+            has_emptied.set()
+
+    late, other = (define(db, connector(embedded), setup=setup) for _ in range(2))
+    late.start()
+    assert is_unlocked.wait(DEADLINE_S)
+    other.reset()
+    other.start()
+    other.wait_for(add("a"), DEADLINE_S)
+    may_go_on.set()
+    assert has_emptied.wait(DEADLINE_S)
+    wait_for("the row is back", lambda: seen(embedded) == ["a"], every=0.02)
+
+
+@slow
 def test_a_commit_after_a_rollback_doubles_nothing(db, define, sql, add):
     """The rollback has taken the mark away, so the next handler's commit wouldn't show, and each retry would add its
     row again. In sqlite3, `with connection:` does both."""

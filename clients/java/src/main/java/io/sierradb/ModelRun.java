@@ -4,9 +4,11 @@ import io.sierradb.ModelFeed.Page;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.List;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
 
 /**
  * One running instance of a read model. Each step reads the model's row, fetches a page of the
@@ -53,6 +55,8 @@ final class ModelRun<E> {
   private static final long PAUSE_MS_MAX = 5000;
   private static final long STANDBY_MS = 1000;
   private static final long ROLLBACK_MS = 1000;
+  private static final int CAUSES_MAX = 16;
+  private static final String ABORTED = "25P02";
 
   private final Settings<E> model;
   private final String name;
@@ -266,11 +270,19 @@ final class ModelRun<E> {
       table.sql.commit();
     } catch (Throwable thrown) {
       int late = transaction.abandon();
-      onFailure(row, marked, page, late < 0 ? current : page.at(late), thrown);
+      Batch.Item<E> item = late >= 0 ? page.at(late) : wasAborted(thrown) ? null : current;
+      onFailure(row, marked, page, item, thrown);
       return;
     }
     count = Math.min(row.isNew() ? count : 2 * count, Cursor.PAGE_EVENTS);
     pauseMs = PAUSE_MS_MIN;
+  }
+
+  /** Tells whether PostgreSQL has refused a statement for an error that any handler has caught. */
+  private static boolean wasAborted(Throwable thrown) {
+    return Stream.iterate(thrown, Objects::nonNull, Throwable::getCause)
+        .limit(CAUSES_MAX)
+        .anyMatch(one -> one instanceof SQLException e && ABORTED.equals(e.getSQLState()));
   }
 
   private void handle(Connection sql, Batch.Item<E> item) throws Exception {
