@@ -30,7 +30,7 @@ NETWORK = "ip address add 192.0.2.1/32 dev lo; ip route add default dev lo src 1
 # A mutation may also hang a test, once for each step of the search for it.
 SHORTER_DEADLINE = "DEADLINE_S = 120.0", "DEADLINE_S = 25.0"
 # These steps download or build something, or replay inputs for the sanitizers.
-LEFT_OUT = "platforms-install", "redis-suite", "clients", "fuzz-replay"
+LEFT_OUT = "platforms-install", "redis-suite", "clients", "collisions", "fuzz-replay"
 
 
 class Test(NamedTuple):
@@ -117,6 +117,6 @@ def quick_tests() -> list[Test]:
             command = re.sub(r"-n \d+", "-n 0 -x", command)
             # pytest's 5: the file has only slow tests
             tests += [Test(f"wire/{Path(file).stem}", f"{command} {file} || test $? = 5") for file in files]
-        elif step.build and step.kind is not Kind.CHECK and step.name not in ("unit", *LEFT_OUT):
+        elif step.build and step.kind is not Kind.CHECK and not any(map(step.is_named, ("unit", *LEFT_OUT))):
             tests.append(Test(step.name, command + " -x" * (step.name == "adapter")))
     return tests
