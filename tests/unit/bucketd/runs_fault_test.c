@@ -170,6 +170,27 @@ START_TEST(a_fault_at_each_operation_of_an_erasure)
 }
 END_TEST
 
+/* A run that can't be read may have the content. */
+START_TEST(an_erasure_waits_for_a_damaged_run_that_cannot_be_removed)
+{
+    struct model *model = model_new(RUN_CONTENT_EVENTS);
+    model_fill(model, 5);
+    let_pass(model->run, QUIET_NS);
+    model_erase(model, 4, 0);
+    const struct run *first = runs_of(model)->list;
+    for (size_t k = 0; k < run_file_count(first); k++)
+        mem_disk_resize(model->run->mem, run_file_at(first, k)->path, 1);
+    model->run->no_unlink_in = RUNS_DIR;
+    let_pass(model->run, QUIET_NS);
+    ck_assert_uint_eq(stats_of(model->run).erasures_waiting, 1);
+    model->run->no_unlink_in = NULL;
+    let_pass(model->run, 5 * QUIET_NS);
+    ck_assert(stats_of(model->run).erasures_waiting == 0 && !is_in_runs(model, 4, 0));
+    model_check(model);
+    model_free(model);
+}
+END_TEST
+
 static void hold_merges(struct model *model, bool are_held)
 {
     model->run->bucket->run_jobs.scheduler.merge_retry.due_ns = are_held ? UINT64_MAX : 0;
@@ -554,6 +575,7 @@ int main(void)
     tcase_add_test(tcase, a_merge_replaces_its_inputs_file_by_file);
     SLOW(tcase_add_test(tcase, a_power_cut_at_each_operation_of_a_merge));
     SLOW(tcase_add_loop_test(tcase, a_fault_at_each_operation_of_an_erasure, 0, 2));
+    tcase_add_test(tcase, an_erasure_waits_for_a_damaged_run_that_cannot_be_removed);
     tcase_add_test(tcase, small_merges_go_on_during_a_large_one_and_through_a_start);
     SLOW(tcase_add_test(tcase, any_file_of_two_merges_may_be_lost));
     SLOW(tcase_add_test(tcase, a_power_cut_at_each_operation_of_two_merges));
