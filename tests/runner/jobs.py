@@ -171,6 +171,9 @@ def simulation() -> list[Step]:
         on(RELEASE, "sim-workers", SEEDS, f"{run} --workers --seeds 500", load=BACKGROUND),
         on(RELEASE, "sim-split", SEEDS, f"{run} --nodes --with split --seeds 200", load=BACKGROUND),
         on(RELEASE, "sim-starts", SEEDS, f"{run} --nodes --with empty-start --seeds 100", load=BACKGROUND),
+        # A replica without a quorum serves a stream with a hash tag.
+        on(RELEASE, "sim-stale", SEEDS, "tests/sim/run --verbose --nodes --with empty-start --seed 253292090 --seeds 1",
+           load=BACKGROUND),
         on(RELEASE, "sim-archive", SEEDS, f"{run} --archive --seeds 1000", load=BACKGROUND),
         on(RELEASE, "sim-determinism", SEEDS, f"{run} --seeds 50 --check-determinism", load=BACKGROUND),
         on(RELEASE, "sim-nodes-determinism", SEEDS, f"{run} --nodes --seeds 10 --check-determinism", load=BACKGROUND),

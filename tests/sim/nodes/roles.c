@@ -23,6 +23,7 @@
 #include <stdlib.h>
 
 #include "common/partition_map.h"
+#include "common/stream_name.h"
 
 /* While a majority of the nodes is healthy, a client waits no longer for any bucket or for `$all`.
  */
@@ -61,7 +62,9 @@ void roles_wander(struct actor *actor)
 
 static uint32_t partition_of_stream(const struct world *world, uint32_t stream)
 {
-    const struct uuid key = uuid_partition_key(span_str(world->oracle.streams[stream].name));
+    struct uuid key;
+    struct span name;
+    stream_name_parse(span_str(world->oracle.streams[stream].name), &key, &name);
     return uuid_hash(&key) % PARTITIONS;
 }
 
