@@ -58,8 +58,10 @@ def test_either_takes_the_other(client: resp.Client, name: str, form: str, versi
 
 
 @pytest.mark.slow
-def test_a_compacted_schedule_takes_its_event(client: resp.Client, name: str) -> None:
-    """An ordinary event that is compacted in the same way takes nothing along."""
+def test_a_compacted_schedule_takes_its_event(start: Start, name: str) -> None:
+    """An ordinary event that is compacted in the same way takes nothing along. The erasure has the trimmed events
+    compacted only if they share its segment, which another test's erasure would seal."""
+    client = start(CONFIG).client()
     streams = {f"{name}-{index}-{first}": (form, first, fill(client, f"{name}-{index}-{first}"))
                for index, form in enumerate(FORMS) for first in (2, 3)}
     for stream, (_, first, _) in streams.items():
