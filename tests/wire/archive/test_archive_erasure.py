@@ -73,16 +73,14 @@ def test_erased_payloads_tags_and_prepares_leave_the_archive(start: Start, tmp_p
 
 def test_a_new_netd_confirms_nothing_that_the_archive_has(start: Start, tmp_path: Path) -> None:
     """A new netd hears of the disks from the buckets, and only later of the archive from the supervisor."""
-    node, marks = marked(start, tmp_path, undo_ms=HOUR_MS)
+    node, _ = marked(start, tmp_path, undo_ms=HOUR_MS)
     with node.client() as client:
-        marks.erase(client, [0])
+        receipt = int(client.ok("EERASE", PEOPLE[0], "VERSIONS", 0)["receipt"])
     wait_erasure_blocked(node, "archive.undo_ms")
-    with node.client() as client:
-        confirmed = client.ok("EERASED", PEOPLE[0])["entry"]
     for _ in range(5):
         node.wait_child_replaced("netd", node.kill_child("netd"))
         with node.client() as client:
-            assert max(client.ok("EERASED", PEOPLE[0])["entry"] for _ in range(500)) <= confirmed
+            assert max(client.ok("EERASED", PEOPLE[0])["entry"] for _ in range(500)) < receipt
     assert 0 in marks_in(tmp_path)
 
 
