@@ -604,6 +604,7 @@ describe("personal fields", () => {
     const data = Array.from({ length: 1001 }, (_, index) => new Personal(`many${index}`, index));
     await db.append(placed(data, "many"));
     await db.forget("many1000");
-    deepEqual((await first(db, "many")).data, data.with(1000, new Personal<number>("many1000", null)));
+    data[1000] = new Personal<number>("many1000", null);
+    deepEqual((await first(db, "many")).data, data);
   });
 });
