@@ -88,5 +88,7 @@ void settings_on_format(struct bucket *bucket, const struct config *c, uint64_t 
 {
     if (format >= DATA_FORMAT_DELETION)
         bucket_allow_deletions(bucket);
+    if (format >= DATA_FORMAT_WORKERS)
+        bucket_allow_timers(bucket);
     bucket_set_run_content(bucket, run_content_in(config_run_content(c), format));
 }

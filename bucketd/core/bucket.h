@@ -160,6 +160,8 @@ bool bucket_is_released(const struct bucket *bucket);
 
 /* The data's format allows deletions from now on, so rules apply. */
 void bucket_allow_deletions(struct bucket *bucket);
+/* The data's format allows timers from now on, so a lost ledger may hide some. */
+void bucket_allow_timers(struct bucket *bucket);
 
 /* The data's format allows other runs from now on. */
 void bucket_set_run_content(struct bucket *bucket, enum run_content content);

@@ -58,6 +58,11 @@ void bucket_allow_deletions(struct bucket *bucket)
     bucket->events.rules_apply = bucket->config.rules.count > 0;
 }
 
+void bucket_allow_timers(struct bucket *bucket)
+{
+    bucket->ledger.may_have_timers = true;
+}
+
 void deleting_open(struct bucket *bucket)
 {
     struct deletions *deletions = &bucket->deletions;

@@ -24,7 +24,7 @@ struct ledger {
     bool may_have_groups; /* false: the data's format says that the log has none so far */
 
     uint64_t hash_seed;   /* set by the bucket, as is the next */
-    bool may_have_timers; /* as may_have_groups */
+    bool may_have_timers; /* as may_have_groups, but it follows a format that rises */
     struct groups committed, newest;
     bool has_newest;
     struct timer_table timers;
