@@ -12,7 +12,7 @@ import {copyable, count, make, seconds, table, visible} from "./parts.js";
 
 const OLD_MS = 1000, ROWS = 20;  // a younger transaction is about to end anyway
 
-let asking = false, refused = false, held = [], unlisted = 0, silent = [];
+let asking = false, refused = false, held = [], unlisted = 0, silent = [], failure = "";
 
 // Fetches the old transactions. A cluster without problems has none, so it isn't asked. After a refusal for lack of
 // permission, it is never asked again.
@@ -27,9 +27,11 @@ export async function lookAtHolds() {
     // The reply has only the oldest ones. If all of those are old, the rest may be too.
     unlisted = (old.length === list.transactions.length ? list.total : old.length) - held.length;
     silent = list.unreachable;
+    failure = "";
   } catch (error) {
     refused = error.message.startsWith("This user");
-    held = [];
+    [held, unlisted, silent] = [[], 0, []];
+    failure = refused ? "" : error.message;
   }
   asking = false;
 }
@@ -40,9 +42,13 @@ const streamLink = name =>
 const row =
   one => [one.transaction_id, seconds(one.age_ms / 1000), one.bucket, one.deciding_bucket, one.streams.map(streamLink)];
 
-export const holds = () => held.length > 0 &&
+export const holds = () => (held.length > 0 || silent.length > 0 || failure !== "") &&
   make("section.holds", make("h2", "Held transactions"),
-    make("p.dim", "Appends to their streams wait. They finish automatically when the deciding bucket is back."),
-    table("Held transactions", ["Transaction", "Age#", "Bucket#", "Deciding bucket#", "Streams"], held.map(row)),
+    held.length > 0 &&
+      [
+        make("p.dim", "Appends to their streams wait. They finish automatically when the deciding bucket is back."),
+        table("Held transactions", ["Transaction", "Age#", "Bucket#", "Deciding bucket#", "Streams"], held.map(row))
+      ],
+    failure !== "" && make("p.dim", `They can't be listed now: ${failure}`),
     silent.map(bucket => make("p.dim", `Bucket ${bucket} didn't reply, so its holds aren't listed.`)),
     unlisted > 0 && make("p.line", `${count(unlisted)} more: `, copyable(sierradb("transactions"))));

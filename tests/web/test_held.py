@@ -24,3 +24,31 @@ def test_a_held_transaction(start, open_page, tmp_path):
         go(page, f"streams/{SOURCE}")
         page.locator("details.event summary").first.click()
         page.wait_for_selector("dd:has-text(', 2 events')")
+
+
+def test_a_list_that_is_unknown_does_not_look_empty(start, open_page):
+    """The replies are replaced, because the supervisor soon restarts a bucket that really is silent."""
+    lists = [{"error": "TRYAGAIN no reply"}]
+
+    def add_problem(route):
+        reply = route.fetch().json()
+        reply["cluster"]["problems"] = ["bucket 1 doesn't answer"]
+        route.fulfill(json=reply)
+
+    def replace_list(route):
+        if route.request.post_data_json[0] == "ETRANSACTIONS":
+            route.fulfill(json=lists[-1])
+        else:
+            route.fallback()
+
+    with start({"bucket.count": 2}) as node:
+        page = open_page(node.url)
+        page.route("**/api/run", replace_list)
+        page.route("**/api/watch", add_problem)
+        page.wait_for_selector(".holds >> text=They can't be listed now: TRYAGAIN no reply")
+        lists.append(["transactions", [], "total", 0, "unreachable", [1]])
+        page.wait_for_selector(".holds >> text=Bucket 1 didn't reply, so its holds aren't listed.")
+        assert page.locator(".holds table").count() == 0
+        assert findings(page, None) == []
+        page.unroute_all(behavior="wait")
+        page.locator(".holds").wait_for(state="detached")
