@@ -465,9 +465,9 @@ static enum MHD_Result log_out(struct webd *webd, struct MHD_Connection *connect
     return answer_error(connection, MHD_HTTP_UNAUTHORIZED, "log in again");
 }
 
-/* As netd_open. netd takes each browser for local, so this refuses another machine the user default
- * while that has no password. It asks after the login, which netd ends if the password goes later.
- */
+/* Logs in at netd, which takes each browser for local. So this refuses another machine the user
+ * default while that has no password. It asks after the login, which netd ends if the password goes
+ * later. */
 static struct resp_client *open_netd(const struct webd *webd, struct MHD_Connection *connection,
                                      const struct login *login, char error[static 256],
                                      bool *ret_refused)

@@ -14,7 +14,6 @@
 #include "proto/stream.h"
 
 #define READ_BYTES 65536u
-#define REDIAL_MS  50
 
 struct control_client {
     char path[IPC_PATH_LEN_MAX + 1];
@@ -174,7 +173,7 @@ bool control_client_wait_end(struct control_client *client, uint64_t timeout_ms,
         if (err == ERR_DOWN)
             return true;
         if (err != ERR_OK)
-            (void)poll(NULL, 0, REDIAL_MS);
+            (void)poll(NULL, 0, CONTROL_REDIAL_MS);
     }
     return false;
 }

@@ -8,6 +8,8 @@
 #define CONTROL_SOCKET "control.sock"
 /* The usual time limit of a request. */
 #define CONTROL_ANSWER_MS_MAX 10000U
+/* The pause after a failed attempt to connect. */
+#define CONTROL_REDIAL_MS 20U
 
 struct control_client;
 

@@ -9,8 +9,6 @@
 #include "common/layout.h"
 #include "supervisor/operator/explain.h"
 
-#define REDIAL_MS 20U
-
 static enum err dial(const struct config *config, bool is_probe, unsigned answer_ms_max,
                      struct control_client **ret_client);
 static bool is_switching(const char *dir);
@@ -35,8 +33,8 @@ static enum err dial(const struct config *config, bool is_probe, unsigned answer
     enum err err = control_client_dial(config, answer_ms_max, ret_client, &error);
     for (unsigned waited_ms = 0;
          err == ERR_DOWN && !is_probe && waited_ms < answer_ms_max && is_switching(config->dir);
-         waited_ms += REDIAL_MS) {
-        usleep(REDIAL_MS * 1000);
+         waited_ms += CONTROL_REDIAL_MS) {
+        usleep(CONTROL_REDIAL_MS * 1000);
         error.len = 0;
         err = control_client_dial(config, answer_ms_max, ret_client, &error);
     }

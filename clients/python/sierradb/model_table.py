@@ -179,7 +179,7 @@ class Table:
         yield from self._replace_mark(mark, f"checkpoint = {literal(mark)}")
 
     def note_failure(
-        self, row: Row, mark: str, error: BaseException, position: int | None, *, was_unlocked: bool = False
+        self, row: Row, mark: str, error: BaseException, position: int | None, *, was_unlocked: bool
     ) -> Operation[None]:
         """Records why the batch after this row has failed, unless the row has moved since.
 
