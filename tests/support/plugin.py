@@ -1,4 +1,4 @@
-"""What tests/wire and tests/web add to pytest: short temporary paths, goals, and an end for tests that hang."""
+"""What the suites add to pytest: short temporary paths and their removal, goals, and an end for tests that hang."""
 
 import fcntl
 import gc
@@ -7,6 +7,7 @@ import shutil
 import signal
 import sys
 import tempfile
+from pathlib import Path
 
 import pytest
 
@@ -16,6 +17,8 @@ from .timing import RUN_DEADLINE_S, Goal
 TEST_S_MAX = int(RUN_DEADLINE_S)
 REPORT_CHARS_MAX = 2000
 OWN_FOLDER = pytest.StashKey[str]()
+# These temporary paths belong to fixtures of the whole session.
+LASTING = pytest.StashKey[set[Path]]()
 
 # A failed assertion in these modules shows its values, as in a test file.
 pytest.register_assert_rewrite("browser", "shared", "support.command_line", "support.growth")
@@ -24,6 +27,7 @@ pytest.register_assert_rewrite("browser", "shared", "support.command_line", "sup
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config):
     """pytest's own folder has the user's name in it, and may be too long for a node's sockets."""
+    config.stash[LASTING] = set()
     if config.option.basetemp is None:
         config.option.basetemp = config.stash[OWN_FOLDER] = tempfile.mkdtemp(prefix="sdb-")
 
@@ -32,6 +36,31 @@ def pytest_unconfigure(config):
     reporter = config.pluginmanager.get_plugin("terminalreporter")
     if OWN_FOLDER in config.stash and not (reporter and reporter.stats.keys() & {"failed", "error"}):
         shutil.rmtree(config.stash[OWN_FOLDER], ignore_errors=True)
+
+
+def temporary_paths(config):
+    return set(Path(config.option.basetemp).glob("*"))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_fixture_setup(fixturedef, request):
+    if fixturedef.scope != "session":
+        return (yield)
+    before = temporary_paths(request.config)
+    try:
+        return (yield)
+    finally:
+        request.config.stash[LASTING] |= temporary_paths(request.config) - before
+
+
+@pytest.fixture(scope="module", autouse=True)
+def data_ends_with_its_file(request):
+    """All tests together write over 50 GB. What a file with a failure wrote is kept."""
+    before, failed = temporary_paths(request.config), request.session.testsfailed
+    yield
+    if request.session.testsfailed == failed:
+        for path in temporary_paths(request.config) - before - request.config.stash[LASTING]:
+            shutil.rmtree(path, ignore_errors=True)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,7 +1,6 @@
 """Fixtures of the client tests: nodes from SIERRADB_BUILD (default ./build) on loopback ports."""
 
 import itertools
-import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -43,17 +42,6 @@ def next_port():
         raise RuntimeError(f"no free port among {PORT_FIRST} to {PORT_FIRST + PORT_COUNT - 1}")
 
     return free_port
-
-
-@pytest.fixture(scope="module", autouse=True)
-def data_ends_with_its_file(request, tmp_path_factory):
-    """All tests together write over 20 GB. What a file with a failure wrote is kept."""
-    base, failed = tmp_path_factory.getbasetemp(), request.session.testsfailed
-    before = set(base.iterdir())
-    yield
-    if request.session.testsfailed == failed:
-        for path in set(base.iterdir()) - before:
-            shutil.rmtree(path, ignore_errors=True)
 
 
 @pytest.fixture(scope="module")
