@@ -16,6 +16,7 @@ from support.node import Node, wait_for
 from support.report import Result
 
 DAY_S = 86400
+DELETION_FORMAT = 8
 CONFIG = {"bucket.count": 1, "deletion.rules": "ruled-*=30d"}
 
 
@@ -30,6 +31,8 @@ def run(release: Release, build: str, port: int, result: Result) -> None:
         with Node(Path(base, "data"), port, CONFIG, build=release.build()) as node:
             with node.client() as client:
                 client.ok("XADD", "ruled-1", "*", "event_name", "Measured")
+            # A release that was born with an older format raises it for the rules, shortly after it is ready.
+            wait_for("the format of deletions", lambda: node.data_format() >= DELETION_FORMAT)
             old_format = node.data_format()
             node.stop()
 
