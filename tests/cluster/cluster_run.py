@@ -25,6 +25,7 @@ from trial import Trial  # noqa: E402
 def main():
     parser = argparse.ArgumentParser(prog="tests/cluster/run", description="scenarios on real clusters")
     parser.add_argument("names", nargs="*", metavar="SCENARIO", help="only these (see --list)")
+    parser.add_argument("--without", action="append", default=[], metavar="SCENARIO", help="not this; may be repeated")
     parser.add_argument("--quick", action="store_true", help="fewer rounds, and by default only the quick scenarios")
     parser.add_argument("--long", action="store_true", help="more rounds of each, and a missed goal fails")
     parser.add_argument("--soak", type=float, metavar="MINUTES", help="a random mixture of faults for so long")
@@ -39,7 +40,7 @@ def main():
         for name, scenario in SCENARIOS.items():
             print(f"{name:18} {scenario.network:11} {'quick ' if scenario.quick else '      '} {scenario.text}")
         return 0
-    unknown = [name for name in options.names if name not in SCENARIOS]
+    unknown = [name for name in options.names + options.without if name not in SCENARIOS]
     if unknown:
         parser.error(f"no scenario {' '.join(unknown)}; see --list")
     if options.long:
@@ -56,7 +57,8 @@ def main():
     if not options.names and part == 1:
         runner.result.case("checker-self-test", runner.self_test)
     for scenario in chosen[part - 1::parts]:
-        runner.run(scenario)
+        if scenario.name not in options.without:
+            runner.run(scenario)
     return runner.result.finish()
 
 

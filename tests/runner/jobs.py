@@ -37,9 +37,15 @@ def every(seed: int = FIXED_SEED) -> list[Step]:
 
 
 def cluster() -> list[Step]:
-    shard = f"tests/cluster/run {SEED_AND_PORT} --shard"
-    return [on(RELEASE, f"cluster-{part}", SCENARIOS, f"{shard} {part}/2", selection=[])
-            for part in (1, 2)]
+    run = f"tests/cluster/run {SEED_AND_PORT}"
+    # The goals of these scenarios are a throughput, or compare the latency of two periods. Other steps would blur both.
+    alone = ["catch-up", "grow", "subscribers"]
+    others = " ".join(f"--without {name}" for name in alone)
+    return [
+        *(on(RELEASE, f"cluster-{part}", SCENARIOS, f"{run} {others} --shard {part}/2", selection=[])
+          for part in (1, 2)),
+        on(RELEASE, "cluster-alone", SCENARIOS, run, selection=alone, load=Load.ALONE),
+    ]
 
 
 def endurance() -> list[Step]:
