@@ -15,4 +15,4 @@ jobs:
     uses: ./.github/workflows/jobs.yml
     with:
       jobs: >-
-        ["cluster", "crash", "losses", "collisions", "wire", "clients", "libraries", "adapter", "simulation", "units"]
+        ["cluster", "crash", "wire", "clients", "libraries", "adapter", "simulation", "units"]

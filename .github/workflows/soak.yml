@@ -15,5 +15,5 @@ jobs:
     with:
       mode: --soak
       jobs: >-
-        ["cluster", "crash", "losses", "collisions", "simulation", "endurance", "threads", "sanitizers", "sanitizers2",
+        ["cluster", "crash", "simulation", "endurance", "losses", "collisions", "threads", "sanitizers", "sanitizers2",
         "plants", "models", "mutations", "fuzzers", "analysis", "platforms", "containers"]

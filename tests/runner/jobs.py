@@ -78,6 +78,7 @@ def crash() -> list[Step]:
         on(RELEASE, "crash-disk-full", SCENARIOS, f"tests/crash/disk_full {SEED}", load=WAITING),
         on(RELEASE, "crash-breakages", SCENARIOS, f"tests/crash/breakages {SEED_AND_PORT}", load=WAITING),
         on(RELEASE, "crash-backup", SCENARIOS, "tests/crash/backup --points 20", load=WAITING),
+        on(RELEASE, "losses-sample", SCENARIOS, f"tests/losses/run --sample 100 {SEED_AND_PORT}"),
     ]
 
 
@@ -269,7 +270,6 @@ def tsan(programs: list[str]) -> list[Step]:
 JOBS = {job.__name__: job for job in (cluster, endurance, crash, losses, collisions, wire, clients, threads,
                                       sanitizers, sanitizers2, libraries, adapter, plants, simulation, models,
                                       protocols, mutations, units, fuzzers, analysis, platforms, containers)}
-FULL = ["cluster", "crash", "losses", "collisions", "wire", "clients", "libraries", "adapter", "simulation", "units"]
+FULL = ["cluster", "crash", "wire", "clients", "libraries", "adapter", "simulation", "units"]
 # The jobs of FULL that draw their faults from the seed run in SOAK, too.
-SOAK = ["cluster", "crash", "losses", "collisions", "simulation",
-        *(name for name in JOBS if name not in (*FULL, "protocols"))]
+SOAK = ["cluster", "crash", "simulation", *(name for name in JOBS if name not in (*FULL, "protocols"))]
