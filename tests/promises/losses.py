@@ -32,6 +32,7 @@ PARTS = ("log", "half", "segment", "bucket", "meta")
 LOGS = "buckets/*/segments/0*/data.evts"
 # A few sealed segments may stay outside the runs, since a merge waits until it has several.
 UNCOVERED_SEGMENTS_MAX = 3
+FOOTER_MAGIC = b"SRDBFOOT"  # of a sealed segment
 
 
 def derived(top: Path, kinds: Sequence[str]) -> Iterator[Path]:
@@ -59,6 +60,13 @@ def forget(world: World) -> None:
     shutil.rmtree(world.store.folder / "attic", ignore_errors=True)
 
 
+def is_between_segments(segments: Path) -> bool:
+    """Tells whether a kill has come after the last segment was sealed, and before the next one began. Only `newest`
+    then proves that none is lost (docs/reference/rescue.md), so that file isn't derived."""
+    logs = sorted(segments.glob("0*/data.evts"))
+    return bool(logs) and FOOTER_MAGIC in logs[-1].read_bytes()
+
+
 def harm_derived(world: World, node: Node, kinds: Sequence[str], harm: str, every: int) -> None:
     """Kills the node, harms one in `every` of its derived files, and starts it again. The log stays intact."""
     store, attic = world.store, attic_of(world, node)
@@ -70,6 +78,8 @@ def harm_derived(world: World, node: Node, kinds: Sequence[str], harm: str, ever
     for name in list(derived(attic if harm == "stale" else Path(node.dir), kinds))[::every]:
         path = node.dir / name
         if not path.parent.exists() or harm == "stale" and path.exists() and filecmp.cmp(attic / name, path, False):
+            continue
+        if path.name == "newest" and is_between_segments(path.parent):
             continue
         store.note(harm, str(path))
         store.site.happened[f"derived files that were {harm}"] += 1
