@@ -144,7 +144,8 @@ def sanitizers2() -> list[Step]:
 def libraries() -> list[Step]:
     return [
         *steps.library_builds(RELEASE),
-        steps.library_tests(RELEASE, "libraries-node", "conformance", load=WAITING),
+        steps.library_tests(RELEASE, "libraries-node", "conformance -m 'not alone'", load=WAITING),
+        steps.library_tests(RELEASE, "libraries-alone", "conformance -m alone", load=Load.ALONE),
         steps.library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'", load=WAITING),
         steps.library_tests(RELEASE, "libraries-together", "tests/libraries --ignore tests/libraries/conformance"),
         steps.released_programs(RELEASE),
@@ -156,7 +157,8 @@ def libraries() -> list[Step]:
 
 def adapter() -> list[Step]:
     return [
-        steps.adapter("adapter-node", RELEASE, load=WAITING),
+        steps.adapter("adapter-node", RELEASE, "-m 'not alone'", load=WAITING),
+        steps.adapter("adapter-alone", RELEASE, "-m alone", load=Load.ALONE),
         steps.adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'", load=WAITING),
         Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), load=BACKGROUND),
     ]

@@ -130,6 +130,7 @@ def test_a_worker_goes_on_while_a_bucket_can_t_tell_its_filter(connect, own_stor
 
 
 @pytest.mark.slow
+@pytest.mark.alone
 @pytest.mark.parametrize("node_count", [1, 3])
 def test_faults_a_bucket_stands_still_for_8_s(connect, own_store, node_count):
     """All calls must succeed, and those to the other bucket stay fast. Calls arrive at a steady rate, as in a web
