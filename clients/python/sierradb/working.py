@@ -222,12 +222,14 @@ class Worker:
     def _fetch(self, changed: Future[None]) -> Operation[None]:
         """Fetches into the backlog, and first creates the group if need be. `terms` has its lease and its ordering.
 
-        A fetch that returns None must be repeated, and so doesn't show that the group is drained."""
+        A fetch that returns None must be repeated, and so doesn't show that the group is drained. Nor does one that may
+        have overtaken a release."""
         options = self.options
         if not self._terms:
             self._terms = yield from groups.create(self._session, self._group, self.loop.goes_on)
         with self._lock:
             held, handling = {one.delivery.entry for one in self._backlog.all()}, self._handling
+            was_idle = not (held or handling or self._leaving)
         asked_at, count = time.monotonic(), min(options.batch * (options.concurrency - handling), PAGE_EVENTS)
         deliveries = yield from self._consumer.fetch(count, held, blocks=options.follow)
         if deliveries:
@@ -236,7 +238,7 @@ class Worker:
                 self._backlog.waiting += [Held(one, self._key_of(one), until) for one in deliveries]
                 self._renewed_at = self._renewed_at if held else asked_at
         elif deliveries is not None and not options.follow:
-            self._is_drained = not held and not handling
+            self._is_drained = was_idle
             if not self._is_drained:
                 yield Wait(changed, BLOCK_MS / 1000)  # a running handler may make further events ready
 
@@ -265,6 +267,7 @@ class Worker:
         if is_stuck or not self.loop.goes_on():
             with self._lock:
                 waiting = self._backlog.take_waiting(self._backlog.waiting)
+                self._leaving.update(waiting)
             yield from self._give_back(waiting)
 
     def _renew(self) -> Operation[None]:
@@ -283,13 +286,11 @@ class Worker:
         """Gives events back, but none without a ticket whose lease is over: another worker may have it by now."""
         own = [one for one in held if not one.delivery.is_older or time.monotonic() < one.leased_until]
         self._consumer.may_have_strays |= len(own) < len(held)
-        with self._lock:
-            self._leaving.update(own)
         try:
             yield from self._consumer.give_back([one.delivery.ticket for one in own], deadline)
         finally:
             with self._lock:
-                self._leaving.difference_update(own)
+                self._leaving.difference_update(held)
 
     def _settle(self, held: Held) -> Operation[None]:
         """Calls the handler, and acknowledges or releases its event."""

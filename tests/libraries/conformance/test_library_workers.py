@@ -11,6 +11,7 @@ of a type, and `$ce-NAME` those of the streams `NAME-*`. An entry's id is VERSIO
 
 import signal
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
@@ -21,6 +22,7 @@ from support.timing import DEADLINE_S
 
 HOUR, BRIEF = timedelta(hours=1), timedelta(seconds=0.3)
 JOBS = list(range(5))
+RELEASE_DELAY_S = 2
 
 
 @pytest.fixture
@@ -174,6 +176,49 @@ def test_a_handler_beyond_its_time_limit_stores_nothing(db, name):
     db.append(NewEvent(name, "Job"))
     db.work(Group(name, "g", max_deliveries=1), handle, follow=False, handler_timeout=0.1)
     assert "timeout" in reasons(db, name, "$parked")[0].lower() and not list(db.read(f"{name}-out"))
+
+
+def delay_first_release(proxy):
+    """Lets the first XNACK travel for longer than a worker waits at its end. Returns an Event, set when it is sent."""
+    is_sent = threading.Event()
+
+    def delay(request):
+        if request[0] == "XNACK" and not is_sent.is_set():
+            is_sent.set()
+            time.sleep(RELEASE_DELAY_S)
+
+    proxy.before_request = delay
+    return is_sent
+
+
+@pytest.mark.slow
+def test_a_worker_ends_only_after_it_has_reported_a_late_handler(connect, db, lossy, name):
+    """The handler returns while the report of its timeout is on its way. (Scenario 27.)"""
+    proxy, url = lossy
+    is_sent = delay_first_release(proxy)
+
+    def handle(view, event):
+        assert is_sent.wait(DEADLINE_S)
+
+    db.append(NewEvent(name, "Job"))
+    connect(url, routes=False).work(Group(name, "g", max_deliveries=1, lease=HOUR), handle, follow=False,
+                                    handler_timeout=0.1)
+    assert ["timeout" in reason.lower() for reason in reasons(db, name, "$parked")] == [True]
+
+
+@pytest.mark.slow
+def test_a_worker_ends_only_after_the_events_that_it_has_given_back(connect, other, lossy, name):
+    """The first handler takes so long that the worker gives the other jobs back. It returns while they are on their
+    way, so the next fetch finds nothing. (Scenario 17.)"""
+    proxy, url = lossy
+    is_sent, done = delay_first_release(proxy), set()
+
+    def handle(view, event):
+        assert is_sent.wait(DEADLINE_S)
+        done.add(event.data)
+
+    connect(url, routes=False).work(Group(name, "g", lease=10 * BRIEF), handle, follow=False)
+    assert done == set(JOBS)
 
 
 def test_workers_run_side_by_side_and_stop_alone(db, other, name):

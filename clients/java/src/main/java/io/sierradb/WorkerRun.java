@@ -47,6 +47,7 @@ final class WorkerRun<E> {
   private final List<WorkerThread<E>> threads;
   private final AtomicReference<Throwable> failure = new AtomicReference<>();
   private final AtomicInteger handling = new AtomicInteger();
+  private final AtomicInteger releasing = new AtomicInteger(); // the tasks in `asRelease`
   private final AtomicBoolean isRenewing = new AtomicBoolean();
   private volatile Group.Terms terms;
 
@@ -163,7 +164,17 @@ final class WorkerRun<E> {
   }
 
   void giveBackWaiting() {
-    consumer.giveBack(ticketsOf(backlog.takeWaiting(held -> true)));
+    asRelease(() -> consumer.giveBack(ticketsOf(backlog.takeWaiting(held -> true))));
+  }
+
+  /** Runs a task that releases events. A fetch may overtake it, so the worker isn't idle. */
+  void asRelease(Runnable task) {
+    releasing.incrementAndGet();
+    try {
+      task.run();
+    } finally {
+      releasing.decrementAndGet();
+    }
   }
 
   /** Runs the first task on time, and then the second, which may take long. */
@@ -216,6 +227,8 @@ final class WorkerRun<E> {
     int busy = handling.get();
     Set<String> held =
         backlog.all().stream().map(one -> one.delivery.id()).collect(Collectors.toSet());
+    // A release is counted before its events leave the backlog, so the count is read last.
+    boolean wasIdle = busy == 0 && held.isEmpty() && releasing.get() == 0;
     long askedAt = Time.now();
     long count = (long) settings.batch() * (settings.concurrency() - busy);
     var fetched =
@@ -225,7 +238,7 @@ final class WorkerRun<E> {
         fetched.orElse(List.of()).stream().map(one -> new Held(one, keyOf(one), until)).toList());
     if (!settings.follows() && fetched.filter(List::isEmpty).isPresent()) {
       synchronized (this) {
-        isDrained = busy == 0 && held.isEmpty();
+        isDrained = wasIdle;
         if (!isDrained) {
           awaitChange(seenChanges); // a running handler may make further events ready
         }

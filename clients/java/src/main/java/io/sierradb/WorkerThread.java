@@ -214,7 +214,7 @@ final class WorkerThread<E> extends Thread {
 
   private void failIfLate(Held held, AtomicBoolean isLate) {
     if (isLate.get()) {
-      worker.release(held, false, lateness());
+      worker.asRelease(() -> worker.release(held, false, lateness()));
       worker.giveBackWaiting();
     }
   }
