@@ -168,6 +168,7 @@ class Instance:
 
 
 @pytest.mark.slow
+@pytest.mark.alone
 def test_faults_100_sigterms_under_load(library, own_store):
     """Each process must exit in time, and each event get exactly one result. Unless the store is frozen, no event may
     stay leased. Five instances share a group. In each fourth round, the store is frozen. (Scenario 37.)"""
