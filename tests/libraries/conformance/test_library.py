@@ -31,7 +31,7 @@ from sierradb import (
     UnknownOutcomeError,
     keys,
 )
-from support import marks
+from support import archive, marks
 from support.certificate import Certificate
 from support.node import wait_for
 from support.proxy import Proxy
@@ -286,8 +286,12 @@ def test_a_schedule_comes_or_is_cancelled(db, name):
 
 @pytest.mark.slow
 def test_erased_content_is_gone_when_the_wait_ends(connect, own_store, request, tmp_path):
-    """No file of a node or of the archive, the continuous backup, may then have an erased payload. `marks.on_disk`
-    returns the numbers of the strings `<mark N>` in a folder's files, and mark 9 must stay. (Scenario 13.)"""
+    """No file of a node or of the archive, the continuous backup, may then have an erased payload. The search
+    finds the numbers of the strings `<mark N>`, and mark 9 must stay. (Scenario 13.)"""
+    def found():
+        """Returns the marks of the archive, whose objects are compressed, and those of each node."""
+        return [archive.marks_in(tmp_path) | marks.on_disk(tmp_path), *(marks.on_disk(n.dir) for n in store.nodes)]
+
     with own_store(request.config.getoption("nodes")) as store:
         for node in store.nodes:
             node.config |= {"deletion.within_ms": 2000, "archive.url": tmp_path, "archive.interval_ms": 50,
@@ -297,14 +301,14 @@ def test_erased_content_is_gone_when_the_wait_ends(connect, own_store, request, 
         streams = ["person-1", "{0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11}order-2", "order-3"]
         db.append(*(NewEvent(stream, "E", f"<mark {n}>", tags=["ann"] * (n < 2)) for n, stream in enumerate(streams)))
         db.append(NewEvent("s-kept", "E", "<mark 9>"))
+        wait_for("all marks are everywhere", lambda: all(each == {0, 1, 2, 9} for each in found()))
         assert db.wait_until_gone(*streams, timeout=0)
         assert db.erase_tag("ann") == sorted(streams[:2])
         # This fold stores a snapshot with the stream's payload, which the erasure must remove too.
         db.decide(lambda view: view.fold("order-3", 1) and None)
         assert db.wait_until_gone(*streams[:2], db.erase("order-3"), timeout=DEADLINE_S)
-        folders = [tmp_path, *(node.dir for node in store.nodes)]
-        assert [folder for folder in folders if marks.on_disk(folder) - {9}] == []
-        wait_for("the other bucket is archived", lambda: all(marks.on_disk(folder) == {9} for folder in folders))
+        assert set().union(*found()) <= {9}
+        wait_for("mark 9 is everywhere", lambda: all(each == {9} for each in found()))
         assert [event.is_erased for event in db.read("person-1")] == [True]
 
 
