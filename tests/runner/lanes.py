@@ -16,6 +16,7 @@ import threading
 import time
 from dataclasses import replace
 
+from support import pidfd
 from support.timing import GOAL_FACTOR
 
 from . import processes, results
@@ -137,7 +138,7 @@ class Lanes:
             self.sessions.add(process.pid)
         if in_background:
             lower_session(process.pid)
-        end = os.pidfd_open(process.pid)
+        end = pidfd.of(process.pid)
         in_time = select.select([end], [], [], 60 * step.minutes * (BACKGROUND_PATIENCE if in_background else 1))[0]
         os.close(end)
         if not in_time:

@@ -10,6 +10,7 @@ import signal
 import time
 from collections.abc import Collection
 
+from support import pidfd
 from support.node import process_children
 
 
@@ -19,10 +20,10 @@ def with_descendants(pids: Collection[int]) -> list[int]:
 
 def end(leaders: Collection[int], number: signal.Signals, patience_s: float = 0) -> None:
     """Signals the groups of these children, lets them clean up, and kills what is left."""
-    handles = {}  # unlike a pid, none can come to mean another process
+    handles = {}
     for pid in with_descendants(leaders):
         with contextlib.suppress(ProcessLookupError):
-            handles[pid] = os.pidfd_open(pid)
+            handles[pid] = pidfd.of(pid)
     deadline = time.monotonic() + patience_s
     try:
         for pid in leaders:
@@ -33,5 +34,5 @@ def end(leaders: Collection[int], number: signal.Signals, patience_s: float = 0)
     finally:
         for handle in handles.values():
             with contextlib.suppress(ProcessLookupError, PermissionError):
-                signal.pidfd_send_signal(handle, signal.SIGKILL)
+                pidfd.send_signal(handle, signal.SIGKILL)
             os.close(handle)

@@ -24,6 +24,7 @@ from runner import step as steps
 from runner.lanes import Lanes
 from runner.step import Kind, Load, Step
 from runner.steps import goals, libraries, short
+from support import pidfd
 from support.node import wait_for
 from support.timing import DEADLINE_S, GOAL_FACTOR
 
@@ -133,7 +134,7 @@ print("PASSED its cleanup")"""
     worker = threading.Thread(target=lanes.work, args=[step])
     worker.start()
     wait_for("the step has started its node", pid.is_symlink)
-    with open(os.pidfd_open(int(os.readlink(pid))), "rb") as node:
+    with open(pidfd.of(int(os.readlink(pid))), "rb") as node:
         if not hangs:
             lanes.stop()
         worker.join()
