@@ -3,7 +3,8 @@ project('sierradb', 'c',
   license: 'Apache-2.0',
   meson_version: '>=1.0.0',
   default_options: [
-    'c_std=gnu17', 'warning_level=3', 'buildtype=debugoptimized', 'b_pie=true',
+    # This is C23, by the name that Debian 12's meson and GCC know too.
+    'c_std=gnu2x', 'warning_level=3', 'buildtype=debugoptimized', 'b_pie=true',
   ])
 
 cc = meson.get_compiler('c')

@@ -83,7 +83,7 @@ def new_headers() -> str:
 
 def tidy(names: list[str], steps: int) -> Command:
     checks = ["--checks=-clang-analyzer-*"] if steps == 0 else []
-    return [CLANG_TIDY, "--quiet", f"--header-filter={new_headers()}", *checks, *names, "--", "-xc", "-std=gnu17",
+    return [CLANG_TIDY, "--quiet", f"--header-filter={new_headers()}", *checks, *names, "--", "-xc", "-std=gnu2x",
             "-D_GNU_SOURCE", "-I.", "-Wno-pragma-once-outside-header", '-DSIERRADB_VERSION=""',
             '-DSIERRADB_LIBEXEC_DIR=""', "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={steps}"]
 

@@ -26,7 +26,7 @@ def place_programs(folder: Path, data: str, real: dict[str, str], seen: str, als
 
     `real` has the path of each real program, `seen` is the folder's path as the node sees it, and `also` is one more
     library to preload."""
-    subprocess.run(["cc", "-std=gnu17", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", f'-DDATA_DIR="{data}"',
+    subprocess.run(["cc", "-std=gnu2x", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", f'-DDATA_DIR="{data}"',
                     "-o", folder / "acts.so", Path(__file__).with_suffix(".c")], check=True)
     for program, path in real.items():
         script = folder / program

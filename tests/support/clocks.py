@@ -29,7 +29,7 @@ class Clocks:
         folder = Path(folder).absolute()
         folder.mkdir(parents=True)
         library, path = folder / "clocks.so", folder / "offsets"
-        subprocess.run(["cc", "-std=gnu17", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library,
+        subprocess.run(["cc", "-std=gnu2x", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library,
                         Path(__file__).with_suffix(".c")], check=True)
         path.write_bytes(bytes(16))
         with path.open("r+b") as file:

@@ -27,7 +27,7 @@ class Disk:
         folder = Path(folder).absolute()
         folder.mkdir(parents=True)
         library, path = folder / "disks.so", folder / "state"
-        subprocess.run(["cc", "-std=gnu17", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library,
+        subprocess.run(["cc", "-std=gnu2x", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library,
                         Path(__file__).with_suffix(".c")], check=True)
         path.write_bytes(bytes(8 * len(FIELDS)))
         with path.open("r+b") as file:

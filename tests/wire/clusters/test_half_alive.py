@@ -146,7 +146,7 @@ class Trio(Cluster):
 @pytest.fixture(scope="module")
 def library(tmp_path_factory):
     path = tmp_path_factory.mktemp("library") / "slow_reads.so"
-    subprocess.run(["cc", "-std=gnu17", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", "-o", path,
+    subprocess.run(["cc", "-std=gnu2x", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", "-o", path,
                     Path(__file__).parents[2] / "support/slow_reads.c"], check=True)
     return path
 

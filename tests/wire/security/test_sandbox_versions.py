@@ -31,7 +31,7 @@ def folder(tmp_path_factory):
     programs = folder / "build" / "supervisor"
     programs.mkdir(parents=True)
     shutil.copy(Path(build_dir()) / "supervisor" / "sierradb", programs)
-    subprocess.run(["cc", "-std=gnu17", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC",
+    subprocess.run(["cc", "-std=gnu2x", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC",
                     f'-DVERSION_FILE="{folder}/version"', "-o", folder / "old.so",
                     Path(ROOT) / "tests/support/old_landlock.c"], check=True)
     real = {program: f"{build_dir()}/{program.removeprefix('sierradb-')}/{program}" for program in acts.PROGRAMS}
