@@ -1,6 +1,9 @@
 # Shell functions that deploy/run, deploy/example-flights and tests/run share: install what is missing,
 # build, make the Python environment. Sourced by bash with `set -euo pipefail`; $root is the project's folder.
 
+# tests/install puts toolchains here if those of the machine are too old.
+PATH=$root/build/toolchains/node/bin:$root/build/toolchains/java/bin:$PATH
+
 say() {
     printf '==> %s\n' "$*" >&2
 }
@@ -108,8 +111,10 @@ venv() {
         install=("$root/.venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile)
         say "installing into .venv: $*"
         if [[ ! -x "$root/.venv/bin/pip" ]]; then
-            # Debian's, of [python]. One that comes first in PATH may be older, or built without optimisation.
-            /usr/bin/python3 -m venv "$root/.venv"
+            # .python-version is the newest that has builds of all packages. Without it, Debian's of [python] serves.
+            python=python$(<"$root/.python-version")
+            "$python" -c 'import ensurepip' 2>/dev/null || python=/usr/bin/python3
+            "$python" -m venv "$root/.venv"
             # Debian 12's pip takes twice as long to install the tests' packages.
             "${install[@]}" pip==26.3.1
         fi

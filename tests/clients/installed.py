@@ -6,8 +6,7 @@ from pathlib import Path
 
 BUILT = Path(__file__).resolve().parents[2] / "build" / "clients"
 ENVIRONMENTS = {
-    "js": {"PATH": f"{BUILT / 'node-toolchain' / 'bin'}:{os.environ['PATH']}",
-           "NODE_PATH": str(BUILT / "js" / "node_modules")},
+    "js": {"NODE_PATH": str(BUILT / "js" / "node_modules")},
     "java": {"CLASSPATH": str(BUILT / "java" / "target" / "dependency" / "*")},
     "go": {"PATH": f"{BUILT / 'go-toolchain' / 'bin'}:{os.environ['PATH']}", "GOTOOLCHAIN": "local", "CGO_ENABLED": "0",
            "GOWORK": str(BUILT / "go" / "go.work"), "GOMODCACHE": str(BUILT / "go" / "modules"), "GOPROXY": "off"},

@@ -28,11 +28,11 @@ REFERENCE = "docs/reference/libraries.md"
 GUIDES = [document for document in doc_tables.DOCUMENTS if any(one.is_tab for one in doc_tables.snippets(document))]
 TSC = "npx tsc --strict --module node16 --target es2022 "
 PNPM = "pnpm@12.31.0"
-CLASSPATH = "mvn -B -q compile org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+CLASSPATH = "mvn -B -q compile org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
 JAVA = "java -cp 'target/classes:target/dependency/*' "
 POM = """<project><modelVersion>4.0.0</modelVersion>{parent}
 <groupId>org.example</groupId><artifactId>shop</artifactId><version>1</version>
-<properties><maven.compiler.source>17</maven.compiler.source><maven.compiler.target>17</maven.compiler.target>
+<properties><maven.compiler.source>25</maven.compiler.source><maven.compiler.target>25</maven.compiler.target>
 </properties><dependencies>{dependencies}</dependencies><build><plugins>{plugins}</plugins></build></project>"""
 CODEC_TEST = "src/test/java/io/sierradb/suite/JsonCodecTest.java"
 BOOT = "org.springframework.boot"
@@ -124,7 +124,7 @@ def ts_runner(node_project):
 def java_runner(dependencies, tmp_path_factory):
     """Returns a command for Page.run. Without a provider, SLF4J would add a warning to the output."""
     folder = tmp_path_factory.mktemp("guides")
-    more = element("dependency", "com.h2database", "h2", "2.5.252") + \
+    more = element("dependency", "com.h2database", "h2", "2.6.260") + \
         element("dependency", "org.slf4j", "slf4j-nop", "2.0.20")
     write(folder / "pom.xml", POM.format(parent="", dependencies=dependencies + more, plugins=""))
     run(CLASSPATH, folder)
@@ -200,8 +200,8 @@ def test_node_exits_without_close_and_leaves_nothing(node_project, tmp_path_fact
 def test_java_s_readme_and_reference(dependencies, url, tmp_path):
     example = printed("clients/java/README.md", "java")
     write(tmp_path / "pom.xml", POM.format(
-        parent="", dependencies=dependencies + element("dependency", "org.junit.jupiter", "junit-jupiter", "5.14.5"),
-        plugins=element("plugin", "org.apache.maven.plugins", "maven-surefire-plugin", "3.6.1")))
+        parent="", dependencies=dependencies + element("dependency", "org.junit.jupiter", "junit-jupiter", "6.1.3"),
+        plugins=element("plugin", "org.apache.maven.plugins", "maven-surefire-plugin", "3.7.0")))
     write(tmp_path / "src/main/java/Shop.java", example.body.replace("redis://localhost:9090", url))
     write(tmp_path / "src/test/java/WalletTest.java", printed(REFERENCE, "java").body)
     assert run(f"{CLASSPATH}; {JAVA} Shop; {JAVA} Shop", tmp_path) == 2 * example.output

@@ -164,7 +164,7 @@ export async function eraseTag(session: Session, tag: string, signal?: AbortSign
 
 /** Erases what the tag still finds, and then finishes what an earlier call has begun. */
 async function eraseTagged(session: Session, tag: string, progress: Map<string, TagProgress>, signal?: AbortSignal) {
-  for (const cursor = new Cursor(session, `$tag-${tag}`, { signal }); cursor.hasMore; ) {
+  for (const cursor = new Cursor(session, `$tag-${tag}`, { signal }); cursor.hasMore;) {
     const found = new Map<string, Set<number>>();
     for (const row of await cursor.page()) {
       const { stream, version } = session.codec.decode(row, tag);
@@ -236,7 +236,7 @@ export async function waitUntilGone(
  * which trimmed events leave the disk.
  */
 async function lastReceipt(session: Session, partition: number, signal?: AbortSignal): Promise<number> {
-  for (let end = "+"; ; ) {
+  for (let end = "+"; ;) {
     const command = ["XREVRANGE", `$deletions-${partition}`, end, "-", "COUNT", 100] as const;
     const entries = await session.ask<[Buffer, unknown][]>(command, { signal });
     if (!entries.length) return 0;

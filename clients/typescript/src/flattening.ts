@@ -12,7 +12,7 @@ export function flatten<A, B>(pages: AsyncIterable<A[]>, convert: (item: A) => B
   async function* generate(): AsyncGenerator<B, void> {
     try {
       for await (page of pages) {
-        for (at = 0; at < page.length; ) yield convert(page[at++] as A);
+        for (at = 0; at < page.length;) yield convert(page[at++] as A);
       }
     } finally {
       page = [];

@@ -160,7 +160,7 @@ export class Router {
   async #fetchTable(until: number, signal?: AbortSignal): Promise<Table | undefined> {
     const { endpoint } = this.current;
     const limitMs = this.#table ? ASK_MS : Infinity;
-    for (const asked = new Set<Node>(); this.current.endpoint === endpoint && !asked.has(this.current); ) {
+    for (const asked = new Set<Node>(); this.current.endpoint === endpoint && !asked.has(this.current);) {
       asked.add(this.current);
       const table = await this.#ask(this.current, until, limitMs, signal);
       if (table) return table;

@@ -106,7 +106,7 @@ export function positionOf(checkpoint: string): bigint {
 /** Reads the deletion log of the keys' streams, after a checkpoint and up to the position `end`. */
 async function keyErasures(session: Session, after: string, end: bigint, limits: RequestOptions): Promise<Row[]> {
   const rows: Row[] = [];
-  for (let checkpoint = after; positionOf(checkpoint) < end; ) {
+  for (let checkpoint = after; positionOf(checkpoint) < end;) {
     const command = wantingText(["ESCAN", `$ce-${KEY_CATEGORY}`, "-", end, "AFTER", checkpoint, ...KEY_ERASURES]);
     const page = asMap<Page>(await session.ask(command, limits));
     rows.push(...page.events);

@@ -86,7 +86,7 @@ class Worker {
     const watching = this.#watch(ended.signal);
     this.consumer.onLease = (leaseMs) => this.#onLease(leaseMs);
     const stopListening = onAbort(signal, () => this.#start(this.#giveBack(this.#backlog.takeWaiting())));
-    for (let goesOn = true; goesOn && !signal.aborted; ) {
+    for (let goesOn = true; goesOn && !signal.aborted;) {
       const changed = new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
@@ -140,7 +140,7 @@ class Worker {
 
   /** Reads the group's lease while handlers run, because a busy worker has no fetch that would. */
   async #watch(ended: AbortSignal): Promise<void> {
-    for (let pauseMs = CHECK_MS; ; ) {
+    for (let pauseMs = CHECK_MS; ;) {
       await sleepUntil(now() + pauseMs, ended);
       if (ended.aborted) return;
       pauseMs = CHECK_MS;

@@ -65,7 +65,7 @@ const plain = {
   },
   async replay() {
     let size = 0;
-    for (let [hasMore, start] = [1, "-"]; hasMore; ) {
+    for (let [hasMore, start] = [1, "-"]; hasMore;) {
       const page = (await shared.callBuffer("ESCAN", "$all", start, "+", "COUNT", 1000, ...ALL_FIELDS)) as unknown[];
       [hasMore, start] = [Number(page[1]), `${page[3]}`];
       for (const row of page[5] as Row[]) size += sizeOf(row);

@@ -5,8 +5,10 @@
 // "report", it only brings the report up to date, and prints it.
 
 import { PGlite } from "@electric-sql/pglite";
+import { context } from "@opentelemetry/api";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
 import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-http";
-import { BatchSpanProcessor, NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
+import { BatchSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import { Client } from "sierradb";
 import { tracingHooks } from "sierradb/opentelemetry";
 import { Report } from "./report.js";
@@ -20,10 +22,12 @@ if (secret.length !== 32) {
 }
 
 const exporters = process.env.OTEL_EXPORTER_OTLP_ENDPOINT ? [new OTLPTraceExporter()] : [];
-const tracing = new NodeTracerProvider({ spanProcessors: exporters.map((one) => new BatchSpanProcessor(one)) });
-tracing.register();
+const tracing = new TracerProvider({
+  spanProcessors: exporters.map((exporter) => new BatchSpanProcessor({ exporter })),
+});
+context.setGlobalContextManager(new AsyncLocalStorageContextManager());
 
-const db = new Client(process.env.SIERRADB_URL, { codec, secrets: [secret], hooks: tracingHooks() });
+const db = new Client(process.env.SIERRADB_URL, { codec, secrets: [secret], hooks: tracingHooks(tracing) });
 await db.ping();
 const pg = await PGlite.create("report");
 const report = new Report(db, pg);

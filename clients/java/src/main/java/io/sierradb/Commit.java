@@ -199,13 +199,11 @@ final class Commit<E> {
     }
     Map<String, SubjectKey> keys = fetchKeys(session, deadline);
     var boxes = new AtomicInteger();
-    unsealed.forEach(
-        (place, encoded) ->
-            clauses.bytes.set(
-                place,
-                encoded.seal(
-                    (subject, json) ->
-                        keys.get(subject).seal(key, boxes.getAndIncrement(), json))));
+    unsealed.forEach((place, encoded) ->
+        clauses.bytes.set(
+            place,
+            encoded.seal(
+                (subject, json) -> keys.get(subject).seal(key, boxes.getAndIncrement(), json))));
     unsealed.clear();
     unwrapped.clear();
   }

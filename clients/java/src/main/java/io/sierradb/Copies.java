@@ -86,10 +86,8 @@ record Copies(NewEvent<?> event, Encoded encoded, Metadata metadata) {
         };
     return JsonScanner.scan(json, collect)
         && pairs.stream()
-            .anyMatch(
-                two ->
-                    isMapped(json, two.get(0), two.get(1))
-                        || isMapped(json, two.get(1), two.get(0)));
+            .anyMatch(two ->
+                isMapped(json, two.get(0), two.get(1)) || isMapped(json, two.get(1), two.get(0)));
   }
 
   private static boolean isMapped(byte[] json, Member subject, Member value) {

@@ -151,10 +151,9 @@ public final class Metadata {
     var values =
         new HashMap<>(
             parse(EXACT)
-                .orElseThrow(
-                    () ->
-                        new IllegalArgumentException(
-                            "an event with a schema version needs a JSON object as its metadata")));
+                .orElseThrow(() ->
+                    new IllegalArgumentException(
+                        "an event with a schema version needs a JSON object as its metadata")));
     values.put("schema_version", version);
     return of(values);
   }

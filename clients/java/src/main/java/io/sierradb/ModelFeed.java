@@ -129,10 +129,8 @@ record ModelFeed<E>(Session session, Codec<E> codec, Selection selection) {
         reply.get("events").list(one -> new Event<>(one, selection.key(), codec, 0));
     Set<Long> skipped = Set.copyOf(row.skippedPositions());
     List<Batch.Item<E>> items = selection.itemsOf(rows);
-    items.removeIf(
-        item ->
-            item instanceof Event<E> event
-                && (event.isErased() || skipped.contains(event.position())));
+    items.removeIf(item ->
+        item instanceof Event<E> event && (event.isErased() || skipped.contains(event.position())));
     String reached = reply.get("checkpoint").text();
     Function<Words, Reply> ask = scan -> limit.apply(session.request(scan)).send();
     List<Batch.Erasure<E>> forgettings =

@@ -62,18 +62,21 @@ final class ModelTable implements AutoCloseable {
       """
       CREATE TABLE IF NOT EXISTS sierradb_models (name varchar(64) PRIMARY KEY, source varchar(64),
         checkpoint varchar(128), moved_ms bigint, failure varchar(128), failed_at bigint,
-        skipped text, forgets integer)""";
+        skipped text, forgets integer)\
+      """;
   private static final String INSERT =
       "INSERT INTO sierradb_models VALUES (?, ?, ?, 0, NULL, NULL, '', NULL)";
   private static final String SELECT =
       """
       SELECT source, checkpoint, moved_ms, failure, failed_at, skipped, forgets
-      FROM sierradb_models WHERE name = ?""";
+      FROM sierradb_models WHERE name = ?\
+      """;
   private static final String UPDATE =
       """
       UPDATE sierradb_models
       SET checkpoint = ?, moved_ms = ?, failure = ?, failed_at = ?, skipped = ?, forgets = ?
-      WHERE name = ?""";
+      WHERE name = ?\
+      """;
   // A rebuild passes the same checkpoints again, so the checkpoint alone doesn't identify a row.
   private static final String REPLACE =
       UPDATE + " AND checkpoint = ? AND moved_ms = ? AND skipped = ? AND COALESCE(forgets, 0) = ?";
@@ -81,12 +84,14 @@ final class ModelTable implements AutoCloseable {
   private static final String TEAR =
       """
       UPDATE sierradb_models SET checkpoint = ?, failure = ?, failed_at = NULL
-      WHERE name = ? AND source = ? AND checkpoint <> ?""";
+      WHERE name = ? AND source = ? AND checkpoint <> ?\
+      """;
   private static final String LATER_SCHEMAS =
       """
       SELECT nspname FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
       WHERE relname = 'sierradb_models' AND nspname = ANY(current_schemas(false))
-        AND nspname <> current_schema() AND has_table_privilege(pg_class.oid, 'SELECT')""";
+        AND nspname <> current_schema() AND has_table_privilege(pg_class.oid, 'SELECT')\
+      """;
   // These SQL states are a serialization failure, and PostgreSQL's lock_timeout.
   private static final Set<String> CONTENDED = Set.of("40001", "55P03");
 
@@ -272,7 +277,8 @@ final class ModelTable implements AutoCloseable {
         throw new Misuse(
             """
             %1$s is a model of the schema %2$s, which isn't the current one: put %2$s first in \
-            search_path, take it out, or give this model another name"""
+            search_path, take it out, or give this model another name\
+            """
                 .formatted(name, schema));
       }
     }
@@ -296,7 +302,8 @@ final class ModelTable implements AutoCloseable {
       String select =
           """
           SELECT 1 FROM INFORMATION_SCHEMA.SESSIONS
-          WHERE SESSION_ID = SESSION_ID() AND CONTAINS_UNCOMMITTED""";
+          WHERE SESSION_ID = SESSION_ID() AND CONTAINS_UNCOMMITTED\
+          """;
       try (var statement = sql.createStatement();
           ResultSet rows = statement.executeQuery(select)) {
         return rows.next();

@@ -228,17 +228,15 @@ public final class ReadModel<E> implements AutoCloseable {
    * commit of several events fails, the status names none, and any one of them can be left out.
    */
   public void skip(long position) throws SQLException {
-    change(
-        (table, row) -> {
-          List<Long> suspects =
-              row.failedAt() == null ? feed().suspects(row) : List.of(row.failedAt());
-          if (!suspects.contains(position)) {
-            throw new IllegalArgumentException(
-                "%s isn't failing at the event %d. The events that can be skipped are %s"
-                    .formatted(name, position, suspects));
-          }
-          return table.lock(row, row.skipping(position));
-        });
+    change((table, row) -> {
+      List<Long> suspects = row.failedAt() == null ? feed().suspects(row) : List.of(row.failedAt());
+      if (!suspects.contains(position)) {
+        throw new IllegalArgumentException(
+            "%s isn't failing at the event %d. The events that can be skipped are %s"
+                .formatted(name, position, suspects));
+      }
+      return table.lock(row, row.skipping(position));
+    });
   }
 
   /** Rebuilds the tables in place: the instances run {@code setup}, and begin at the start. */
@@ -348,9 +346,8 @@ public final class ReadModel<E> implements AutoCloseable {
         ModelRow row =
             table
                 .read()
-                .orElseThrow(
-                    () ->
-                        new IllegalArgumentException(name + " was never started in this database"));
+                .orElseThrow(() ->
+                    new IllegalArgumentException(name + " was never started in this database"));
         try {
           if (change.tryOn(table, row)) {
             table.sql.commit();

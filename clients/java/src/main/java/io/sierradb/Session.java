@@ -161,11 +161,10 @@ final class Session {
         failures.put(node, e);
       }
     }
-    failures.forEach(
-        (node, e) -> {
-          String ip = node.ip == null ? "no address" : node.ip.getHostAddress();
-          LOG.warn("ping has failed at {} ({}): {}", node.address, ip, e.getMessage());
-        });
+    failures.forEach((node, e) -> {
+      String ip = node.ip == null ? "no address" : node.ip.getHostAddress();
+      LOG.warn("ping has failed at {} ({}): {}", node.address, ip, e.getMessage());
+    });
   }
 
   /** A name's further addresses are known only after its first try. */

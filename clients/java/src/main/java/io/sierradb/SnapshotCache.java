@@ -54,11 +54,10 @@ record SnapshotCache<S, E>(
   Optional<Folded<S, E>> resume(LongFunction<Read<E>> readFrom) {
     try {
       return Cursor.lastEvent(session, home, Deadlines.optional(session, deadline))
-          .flatMap(
-              newest ->
-                  readBehind(newest.metadata().asMap(), readFrom)
-                      .filter(rest -> !rest.isTrimmed())
-                      .flatMap(rest -> foldOn(newest, rest)));
+          .flatMap(newest ->
+              readBehind(newest.metadata().asMap(), readFrom)
+                  .filter(rest -> !rest.isTrimmed())
+                  .flatMap(rest -> foldOn(newest, rest)));
     } catch (Exception | AssertionError | LinkageError | StackOverflowError e) {
       warn("is ignored, because it can't be used", e);
       return Optional.empty();

@@ -134,10 +134,8 @@ record SubjectKeys(Session session, BooleanSupplier isStopped) {
         .filter(all -> isMade && all.size() == 1 && all.get(0).name().equals("key"))
         .flatMap(all -> all.get(0).text(payload))
         .map(box -> unwrap(boxes, subject, box))
-        .orElseGet(
-            () ->
-                SubjectKey.lacking(
-                    subject, State.UNUSABLE, "is malformed: restore it from a backup"));
+        .orElseGet(() ->
+            SubjectKey.lacking(subject, State.UNUSABLE, "is malformed: restore it from a backup"));
   }
 
   private SubjectKey unwrap(Boxes boxes, String subject, String box) {

@@ -185,15 +185,14 @@ final class SealingTest {
       var strict =
           Stream.of(mapper2(bits), mapper3(bits)).map(one -> JsonCodec.of(Shop.class, one));
       Stream.concat(strict, Stream.of(JacksonCodec.of(Shop.class, mapper3(bits))))
-          .forEach(
-              codec -> {
-                for (Shop event :
-                    List.of(placed(), new Flat(new Inner(Personal.of("c1", address()))))) {
-                  byte[] bytes = seal(codec, event);
-                  assertFalse(leaks(bytes));
-                  assertEquals(event, open(codec, event, bytes));
-                }
-              });
+          .forEach(codec -> {
+            for (Shop event :
+                List.of(placed(), new Flat(new Inner(Personal.of("c1", address()))))) {
+              byte[] bytes = seal(codec, event);
+              assertFalse(leaks(bytes));
+              assertEquals(event, open(codec, event, bytes));
+            }
+          });
     }
   }
 
@@ -274,9 +273,8 @@ final class SealingTest {
     String text = new String(bytes, ISO_8859_1).replace("\0", "");
     return ESCAPE
         .matcher(text)
-        .replaceAll(
-            found ->
-                Matcher.quoteReplacement(Character.toString(Integer.parseInt(found.group(1), 16))))
+        .replaceAll(found ->
+            Matcher.quoteReplacement(Character.toString(Integer.parseInt(found.group(1), 16))))
         .contains(MARK);
   }
 

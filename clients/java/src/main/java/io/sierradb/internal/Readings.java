@@ -73,11 +73,10 @@ public final class Readings {
   /** Runs one of the library's own checks. */
   public static void uncounted(Runnable check) {
     new Readings()
-        .during(
-            () -> {
-              check.run();
-              return null;
-            });
+        .during(() -> {
+          check.run();
+          return null;
+        });
   }
 
   /** Notes the readings of this thread's work here, and in no enclosing count. */

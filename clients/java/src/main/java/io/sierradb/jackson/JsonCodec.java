@@ -273,13 +273,12 @@ public final class JsonCodec<E> implements Codec<E> {
     if (known == null) {
       findRenaming(type, bytes, event)
           .map(found -> found + ": add an upcaster, or @JsonIgnoreProperties")
-          .ifPresent(
-              text -> {
-                if (isStrict && forms > 0) {
-                  throw new Refusal(text);
-                }
-                doubt(text);
-              });
+          .ifPresent(text -> {
+            if (isStrict && forms > 0) {
+              throw new Refusal(text);
+            }
+            doubt(text);
+          });
     }
     return event;
   }

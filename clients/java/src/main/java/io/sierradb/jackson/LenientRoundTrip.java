@@ -57,10 +57,9 @@ final class LenientRoundTrip extends RoundTrip {
 
   private static Stream<? extends AnnotatedElement> accessorsOf(Field field, Class<?> owner) {
     return Arrays.stream(owner.getMethods())
-        .filter(
-            method ->
-                Stream.of("", "get", "is")
-                    .anyMatch(verb -> method.getName().equalsIgnoreCase(verb + field.getName())));
+        .filter(method ->
+            Stream.of("", "get", "is")
+                .anyMatch(verb -> method.getName().equalsIgnoreCase(verb + field.getName())));
   }
 
   private static boolean keeps(Json json, Object value) {

@@ -126,12 +126,11 @@ sealed class RoundTrip permits LenientRoundTrip {
   private void compareMaps(String path, Map<?, ?> given, Map<?, ?> back) {
     refuseUnless(given.size() == back.size(), path);
     boolean hasTexts = back.keySet().stream().allMatch(String.class::isInstance);
-    given.forEach(
-        (key, item) -> {
-          Object stored = hasTexts && (key instanceof Enum || isOfJdk(key)) ? key.toString() : key;
-          refuseUnless(back.containsKey(stored), path + "." + key);
-          compare(path + "." + key, item, back.get(stored));
-        });
+    given.forEach((key, item) -> {
+      Object stored = hasTexts && (key instanceof Enum || isOfJdk(key)) ? key.toString() : key;
+      refuseUnless(back.containsKey(stored), path + "." + key);
+      compare(path + "." + key, item, back.get(stored));
+    });
   }
 
   private void compareItems(String path, Object given, Object back) {

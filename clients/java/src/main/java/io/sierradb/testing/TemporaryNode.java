@@ -93,10 +93,9 @@ public final class TemporaryNode implements AutoCloseable {
   static Map<String, String> variablesOf(Map<String, ?> settings) {
     var variables = new HashMap<String, String>();
     for (Map<String, ?> layer : List.of(DEFAULTS, settings)) {
-      layer.forEach(
-          (key, value) ->
-              variables.put(
-                  "SIERRADB_" + key.replace('.', '_').toUpperCase(Locale.ROOT), value.toString()));
+      layer.forEach((key, value) ->
+          variables.put(
+              "SIERRADB_" + key.replace('.', '_').toUpperCase(Locale.ROOT), value.toString()));
     }
     return variables;
   }

@@ -187,12 +187,11 @@ final class ClientTest {
         () ->
             new Fixture<>(CODEC)
                 .given(event)
-                .when(
-                    view ->
-                        List.of(
-                            paid(
-                                "mistakes",
-                                view.fold("mistakes", withoutEquals, snapshots).intValue()))));
+                .when(view ->
+                    List.of(
+                        paid(
+                            "mistakes",
+                            view.fold("mistakes", withoutEquals, snapshots).intValue()))));
     fails("their EXEC", () -> db.execute(List.of("watch", "mistakes")));
     fails("shared connection", () -> db.execute(List.of("ECONSISTENCY", "NODE")));
     // Each event takes four arguments, and the server allows 2^20 in a command.
@@ -348,12 +347,11 @@ final class ClientTest {
     var begun = new CountDownLatch(1);
     var other = db.project("$ce-none", "0").start(batch -> {});
     db.project("$ce-none", "now")
-        .start(
-            batch -> {
-              begun.countDown();
-              other.ended().get();
-              steps.add("applied");
-            });
+        .start(batch -> {
+          begun.countDown();
+          other.ended().get();
+          steps.add("applied");
+        });
     var failing = db.project("$ce-none", "0").start(batch -> Integer.parseInt("no number"));
     fails("no number", failing.ended()::join);
     begun.await();
@@ -426,12 +424,11 @@ final class ClientTest {
   void guardsAQueryOfManyStreamsAgainstErasures() {
     db.append(IntStream.range(0, 1001).mapToObj(number -> paid(number + "{wide}", 1)).toList());
     var outcome =
-        db.decide(
-            view -> {
-              int sum = view.fold(Query.of("wide"), BALANCE);
-              db.erase("7{wide}", sum == 1001 ? List.of(0L) : List.of());
-              return List.of(paid("wide", sum));
-            });
+        db.decide(view -> {
+          int sum = view.fold(Query.of("wide"), BALANCE);
+          db.erase("7{wide}", sum == 1001 ? List.of(0L) : List.of());
+          return List.of(paid("wide", sum));
+        });
     assertEquals(List.of(paid("wide", 1000)), outcome.events());
   }
 
@@ -478,12 +475,11 @@ final class ClientTest {
 
     Call(Callable<T> work) {
       task =
-          new FutureTask<>(
-              () -> {
-                T result = work.call();
-                assertTrue(Thread.interrupted());
-                return result;
-              });
+          new FutureTask<>(() -> {
+            T result = work.call();
+            assertTrue(Thread.interrupted());
+            return result;
+          });
       thread = new Thread(task);
       thread.start();
     }

@@ -413,13 +413,12 @@ public final class Driver {
           line = own.inbox.take()) {
         JsonNode asked = line;
         lastError =
-            own.answer(
-                () ->
-                    asked.has("stopping")
-                        ? view.isStopping()
-                        : asked.has("read")
-                            ? readView(view, asked.get("read"))
-                            : fold(view, asked.get("fold")));
+            own.answer(() ->
+                asked.has("stopping")
+                    ? view.isStopping()
+                    : asked.has("read")
+                        ? readView(view, asked.get("read"))
+                        : fold(view, asked.get("fold")));
       }
       calls.remove(own.request.get("id"));
       if (line.has("decided")) {

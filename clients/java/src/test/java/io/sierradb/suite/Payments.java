@@ -98,11 +98,10 @@ record Payments(Client<Payments.Any> db, JsonCodec<Payments.Any> codec, int rele
   long pay(String stream, long cents) {
     var before = new AtomicLong();
     Any paid = release == 0 ? new Payment(cents / 100) : new Paid(cents, "tea");
-    db.decide(
-        view -> {
-          before.set(view.fold(stream, TOTAL, codec.snapshots(Long.class, "cents 1").every(5)));
-          return List.of(NewEvent.of(stream, paid));
-        });
+    db.decide(view -> {
+      before.set(view.fold(stream, TOTAL, codec.snapshots(Long.class, "cents 1").every(5)));
+      return List.of(NewEvent.of(stream, paid));
+    });
     return before.get();
   }
 

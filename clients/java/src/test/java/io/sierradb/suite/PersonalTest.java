@@ -313,12 +313,11 @@ final class PersonalTest {
     var plain = db.withCodec(codec);
     plain.append(NewEvent.of(stream, new Dropped(1)));
     Fold<Placed, Dropped> fold = Fold.of(() -> null, (state, event) -> placed);
-    plain.decide(
-        view -> {
-          assertEquals(
-              placed, view.fold(stream, fold, codec.snapshots(Placed.class, "last 1").every(1)));
-          return List.of();
-        });
+    plain.decide(view -> {
+      assertEquals(
+          placed, view.fold(stream, fold, codec.snapshots(Placed.class, "last 1").every(1)));
+      return List.of();
+    });
     assertEquals(List.of(), db.read("$et-Snapshot").toList());
   }
 
@@ -353,17 +352,15 @@ final class PersonalTest {
     Fold<Address, Dropped> first = Fold.of(placed.to::value, (state, event) -> state);
     Fold<Address, Dropped> later = Fold.of(() -> null, (state, event) -> placed.to.value());
     String log =
-        logOf(
-            () ->
-                plain.decide(
-                    view -> {
-                      Fold<Address, Dropped> outer =
-                          Fold.of(() -> null, (state, event) -> view.fold(stream, later));
-                      for (var fold : List.of(first, later, outer)) {
-                        assertEquals(ADDRESS, view.fold(stream, fold, snapshots));
-                      }
-                      return List.of();
-                    }));
+        logOf(() ->
+            plain.decide(view -> {
+              Fold<Address, Dropped> outer =
+                  Fold.of(() -> null, (state, event) -> view.fold(stream, later));
+              for (var fold : List.of(first, later, outer)) {
+                assertEquals(ADDRESS, view.fold(stream, fold, snapshots));
+              }
+              return List.of();
+            }));
     assertEquals(List.of(), db.read("$et-Snapshot").toList());
     assertEquals(1, count(log, "reads personal values"));
   }

@@ -172,16 +172,15 @@ final class ReadModelTest {
   void anErrorFailsItsEventAndAnInterruptHarmsNothing() throws Exception {
     var model =
         model(this::connect)
-            .apply(
-                (sql, event) -> {
-                  insert(sql, event);
-                  Thread.currentThread().interrupt();
-                  if (event.version() == 1) {
-                    throw new StackOverflowError() {
-                      private static final long serialVersionUID = 1;
-                    };
-                  }
-                });
+            .apply((sql, event) -> {
+              insert(sql, event);
+              Thread.currentThread().interrupt();
+              if (event.version() == 1) {
+                throw new StackOverflowError() {
+                  private static final long serialVersionUID = 1;
+                };
+              }
+            });
     append();
     long failing = append();
     long last = append();
@@ -204,13 +203,12 @@ final class ReadModelTest {
       var tries = new CountDownLatch(2);
       var model =
           model(this::connect)
-              .apply(
-                  (sql, event) -> {
-                    tries.countDown();
-                    sql.rollback();
-                    insert(sql, event);
-                    commit.run(sql);
-                  })
+              .apply((sql, event) -> {
+                tries.countDown();
+                sql.rollback();
+                insert(sql, event);
+                commit.run(sql);
+              })
               .start();
       tries.await();
       model.close();
@@ -218,12 +216,11 @@ final class ReadModelTest {
       assertEquals(List.of(), seen());
     }
     model(this::connect)
-        .apply(
-            (sql, event) -> {
-              try (sql) {
-                insert(sql, event);
-              }
-            })
+        .apply((sql, event) -> {
+          try (sql) {
+            insert(sql, event);
+          }
+        })
         .start()
         .waitFor(position, LONG);
     assertEquals(List.of("0"), seen());
@@ -242,14 +239,13 @@ final class ReadModelTest {
       var tried = new CountDownLatch(1);
       var model =
           model(this::connect)
-              .apply(
-                  (sql, event) -> {
-                    tried.countDown();
-                    made.set(sql.createStatement());
-                    route.call().rollback();
-                    made.get().execute("INSERT INTO seen VALUES (0)");
-                    made.get().execute("CREATE TABLE IF NOT EXISTS commits (x int)");
-                  })
+              .apply((sql, event) -> {
+                tried.countDown();
+                made.set(sql.createStatement());
+                route.call().rollback();
+                made.get().execute("INSERT INTO seen VALUES (0)");
+                made.get().execute("CREATE TABLE IF NOT EXISTS commits (x int)");
+              })
               .start();
       tried.await();
       model.close();
@@ -268,16 +264,15 @@ final class ReadModelTest {
     var kept = new AtomicReference<Connection>();
     var model =
         model(this::connect)
-            .apply(
-                (sql, event) -> {
-                  if (event.version() == 0) {
-                    elsewhere(() -> insert(sql, event)).get();
-                  } else if (event.version() == 1) {
-                    kept.set(sql);
-                  } else {
-                    elsewhere(() -> insert(kept.get(), event)).exceptionally(e -> null).get();
-                  }
-                })
+            .apply((sql, event) -> {
+              if (event.version() == 0) {
+                elsewhere(() -> insert(sql, event)).get();
+              } else if (event.version() == 1) {
+                kept.set(sql);
+              } else {
+                elsewhere(() -> insert(kept.get(), event)).exceptionally(e -> null).get();
+              }
+            })
             .start();
     until(() -> model.status().state() == State.FAILING);
     assertEquals(OptionalLong.of(late), model.status().failedAt());
@@ -318,14 +313,13 @@ final class ReadModelTest {
     var kept = new AtomicReference<PreparedStatement>();
     var model =
         model(this::connect)
-            .apply(
-                (sql, event) -> {
-                  if (kept.get() == null) {
-                    kept.set(sql.prepareStatement("INSERT INTO seen VALUES (?)"));
-                  }
-                  kept.get().setLong(1, event.version());
-                  kept.get().execute();
-                });
+            .apply((sql, event) -> {
+              if (kept.get() == null) {
+                kept.set(sql.prepareStatement("INSERT INTO seen VALUES (?)"));
+              }
+              kept.get().setLong(1, event.version());
+              kept.get().execute();
+            });
     append();
     long second = append();
     model.start().waitFor(second, LONG);
@@ -338,22 +332,19 @@ final class ReadModelTest {
     var executes = new AtomicBoolean();
     var model =
         model(this::connect)
-            .apply(
-                (sql, event) -> {
-                  try (var insert = sql.prepareStatement("INSERT INTO seen VALUES (?)")) {
-                    insert.setLong(1, event.version());
-                    insert.addBatch();
-                    if (executes.get()) {
-                      insert.executeBatch();
-                    }
-                  }
-                });
+            .apply((sql, event) -> {
+              try (var insert = sql.prepareStatement("INSERT INTO seen VALUES (?)")) {
+                insert.setLong(1, event.version());
+                insert.addBatch();
+                if (executes.get()) {
+                  insert.executeBatch();
+                }
+              }
+            });
     long position = append();
     model.start();
-    until(
-        () ->
-            model.status().position().orElse(0) >= position
-                || model.status().failure().isPresent());
+    until(() ->
+        model.status().position().orElse(0) >= position || model.status().failure().isPresent());
     assertEquals(Optional.of("IllegalStateException"), model.status().failure());
     executes.set(true);
     model.waitFor(position, LONG);
@@ -364,13 +355,12 @@ final class ReadModelTest {
   void aSetupThatFailsAfterItsDdlRunsAgain() throws Exception {
     var isBroken = new AtomicBoolean(true);
     var model = model(this::connect);
-    model.setup(
-        sql -> {
-          create(sql);
-          if (isBroken.get()) {
-            throw new IOException();
-          }
-        });
+    model.setup(sql -> {
+      create(sql);
+      if (isBroken.get()) {
+        throw new IOException();
+      }
+    });
     model.start();
     until(() -> model.status().failure().equals(Optional.of("IOException")));
     isBroken.set(false);
@@ -386,13 +376,12 @@ final class ReadModelTest {
     long position = append();
     var slow =
         model(this::connect)
-            .setup(
-                sql -> {
-                  create(sql);
-                  entered.countDown();
-                  overtaken.await();
-                  create(sql);
-                })
+            .setup(sql -> {
+              create(sql);
+              entered.countDown();
+              overtaken.await();
+              create(sql);
+            })
             .start();
     entered.await();
     slow.reset();
@@ -413,13 +402,12 @@ final class ReadModelTest {
     long position = append();
     var model =
         model(this::connect)
-            .apply(
-                (sql, event) -> {
-                  insert(sql, event);
-                  applied.incrementAndGet();
-                  entered.countDown();
-                  timeouts.await();
-                })
+            .apply((sql, event) -> {
+              insert(sql, event);
+              applied.incrementAndGet();
+              entered.countDown();
+              timeouts.await();
+            })
             .start();
     entered.await();
     // Each try rolls back twice: after it has read the row, and after its timeout.

@@ -93,11 +93,10 @@ final class StatesTest {
     db.append(NewEvent.of(stream, new Changed()));
     for (int round = 0; round < 2; round++) {
       calls.set(0);
-      db.decide(
-          view -> {
-            assertEquals(state, view.fold(stream, fold, snapshots));
-            return List.of();
-          });
+      db.decide(view -> {
+        assertEquals(state, view.fold(stream, fold, snapshots));
+        return List.of();
+      });
     }
     return calls.get() == 0;
   }
