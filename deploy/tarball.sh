@@ -91,7 +91,7 @@ add_licences() {
     local folder=$1 libraries=$2 archive package name version
     shift 2
     mkdir -p "$folder"
-    cp -rL /usr/share/common-licenses "$folder/"
+    cp -RL /usr/share/common-licenses "$folder/"
     cp "$root/deploy/tarball-libraries.txt" "$folder/README"
     while read -r archive; do
         case $archive in
