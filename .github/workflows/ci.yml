@@ -17,6 +17,10 @@ jobs:
         with:
           fetch-depth: 0 # the linters and the upgrade tests need the released commits
           persist-credentials: false
+      # For the versions of Node.js and Java that Debian 12 lacks.
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
       - run: .ci/in-docker .ci/in-container
       - name: Keep the logs
         if: failure()

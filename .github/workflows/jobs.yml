@@ -29,7 +29,7 @@ jobs:
         with:
           fetch-depth: 0 # the linters and the upgrade tests need the released commits
           persist-credentials: false
-      # For S3 servers, and the versions of Go and Node.js that Debian 12 lacks.
+      # For S3 servers, and the versions of Go, Node.js and Java that Debian 12 lacks.
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none

@@ -21,7 +21,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      # It installs the S3 server for the tarball's test.
+      # It installs Node.js, Java, and the S3 server for the tarball's test.
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
