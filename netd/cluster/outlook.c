@@ -80,17 +80,19 @@ void outlook_explain_repair(const struct cluster_view *view,
                             const struct rec_report_replica *corrupt, struct buf *out)
 {
     const struct view_bucket *bucket = &view->buckets[corrupt->bucket];
-    uint32_t intact_voters = 0;
+    uint32_t voters_behind = 0;
     if (!corrupt->leads)
         return;
     for (uint32_t i = bucket->first; i < bucket->first + bucket->count; i++) {
         const struct rec_report_replica *r = &view->replicas[i];
         if (!r->alive || (!r->damaged && r->ready))
             return;
-        intact_voters += !r->damaged && r->voteless == 0 && !is_empty(r);
+        /* Just after an election, no follower is in sync, or has the new term's first entry. */
+        const bool is_behind = r->term == corrupt->term && r->last_idx + 1 < corrupt->last_idx;
+        voters_behind += is_behind && !r->damaged && r->voteless == 0 && !is_empty(r);
     }
     buf_printf(out, ", but " PROBLEM_NO_REPAIR "; if that lasts, " RESCUE);
-    if (intact_voters <= outlook_count_voters(view, bucket) / 2)
+    if (voters_behind <= outlook_count_voters(view, bucket) / 2)
         return;
     buf_printf(out, "; or, to give up the events that only this node has, ");
     advise_emptying(corrupt, out);

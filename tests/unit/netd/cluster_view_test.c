@@ -375,6 +375,25 @@ START_TEST(a_leader_repairs_lost_ends_without_advice)
 }
 END_TEST
 
+/* The leader is in term 5, and its log ends with entry 70, with which that term began. */
+static const struct {
+    uint64_t term, last_idx;
+    bool is_behind;
+} followers[] = {{5, 70, false}, {5, 69, false}, {4, 60, false}, {5, 68, true}};
+
+START_TEST(a_corrupt_leader_is_given_up_only_for_followers_that_lack_its_events)
+{
+    hear_all();
+    view_replica(&view, 0, 1)->damaged = true;
+    for (uint32_t node = 0; node < NODES; node += 2) {
+        hear(0, node, VIEW_FOLLOWER, followers[_i].term, 2, followers[_i].last_idx);
+        view_replica(&view, 0, node)->ready = false;
+    }
+    ck_assert_msg(strstr(finish(), "if that lasts, rescue the store") != NULL, "%s", text);
+    ck_assert_msg((strstr(text, "move buckets") != NULL) == followers[_i].is_behind, "%s", text);
+}
+END_TEST
+
 START_TEST(a_node_alone_that_lost_data)
 {
     teardown();
@@ -437,6 +456,8 @@ int main(void)
     tcase_add_loop_test(tcase, a_rescue_is_advised_only_if_no_election_can_succeed, 0,
                         sizeof outlooks / sizeof *outlooks);
     tcase_add_test(tcase, a_leader_repairs_lost_ends_without_advice);
+    tcase_add_loop_test(tcase, a_corrupt_leader_is_given_up_only_for_followers_that_lack_its_events,
+                        0, sizeof followers / sizeof *followers);
     tcase_add_test(tcase, a_node_alone_that_lost_data);
     tcase_add_test(tcase, words_about_what_is_not_there_are_passed_over);
     tcase_add_test(tcase, many_problems_are_counted);
