@@ -7,6 +7,7 @@ import contextlib
 import importlib
 import math
 import socket
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
@@ -19,6 +20,8 @@ except (ImportError, AttributeError):
 
 PLAIN_TYPES = frozenset((str, bytes, int))
 PIECE_BYTES = 32 << 10
+# A Python built for older kernels, such as conda-forge's, lacks the name of this option.
+NOTSENT_LOWAT: int | None = 25 if sys.platform == "linux" else getattr(socket, "TCP_NOTSENT_LOWAT", None)
 TIMEOUTS = "socket_connect_timeout", "socket_timeout"
 # A read must see every earlier append, also one that went through another node.
 GREETING = "ECONSISTENCY", "LINEARIZABLE"
@@ -26,8 +29,9 @@ GREETING = "ECONSISTENCY", "LINEARIZABLE"
 
 def limit_unsent(sock: Any) -> None:
     """Limits the bytes that wait in the kernel, where the system can. Those under way aren't limited."""
-    with contextlib.suppress(AttributeError, OSError):
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, PIECE_BYTES)
+    if sock is not None and NOTSENT_LOWAT is not None:
+        with contextlib.suppress(OSError):
+            sock.setsockopt(socket.IPPROTO_TCP, NOTSENT_LOWAT, PIECE_BYTES)
 
 
 def pack(commands: Sequence[Command], connection: Any) -> bytes:

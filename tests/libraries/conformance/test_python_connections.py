@@ -17,12 +17,19 @@ from sierradb import AsyncClient, Client, NewEvent, UnavailableError
 from sierradb.blocking_connections import DeadlineSocket
 from sierradb.nodes import ASK_S, Nodes
 from sierradb.places import Places
-from sierradb.transfers import pack
+from sierradb.transfers import PIECE_BYTES, limit_unsent, pack
 from support.timing import DEADLINE_S
 
 
 class Level(enum.IntEnum):
     HIGH = 3
+
+
+def test_unsent_bytes_are_limited_by_a_python_that_lacks_the_option_s_name(monkeypatch):
+    monkeypatch.delattr(socket, "TCP_NOTSENT_LOWAT", raising=False)
+    with socket.socket() as sock:
+        limit_unsent(sock)
+        assert sock.getsockopt(socket.IPPROTO_TCP, 25) == PIECE_BYTES
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "latin-1"])
