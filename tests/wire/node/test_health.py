@@ -95,7 +95,9 @@ def date(certificate, begin, end):
     folder = certificate.cert.parent
     (folder / "index").write_text("")
     (folder / "ca.cnf").write_text("[ca]\ndefault_ca=own\n[own]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\n"
-                                   "serial=serial\ndefault_md=sha256\npolicy=any\n[any]\ncommonName=supplied\n")
+                                   "serial=serial\ndefault_md=sha256\npolicy=any\nx509_extensions=root\n"
+                                   "[any]\ncommonName=supplied\n[root]\nbasicConstraints=critical,CA:TRUE\n"
+                                   "keyUsage=critical,digitalSignature,keyCertSign\n")
     for command in (["req", "-new", "-key", certificate.key, "-subj", "/CN=sierradb", "-out", "request"],
                     ["ca", "-batch", "-config", "ca.cnf", "-selfsign", "-keyfile", certificate.key, "-in", "request",
                      "-startdate", f"{begin}0101000000Z", "-enddate", f"{end}0101000000Z", "-notext", "-out", "dated"]):
