@@ -79,13 +79,22 @@ def freeze(pid):
     wait_for(f"process {pid} stands still", lambda: stands_still(pid))
 
 
+def process_session(pid):
+    try:
+        return os.getsid(pid)
+    except ProcessLookupError:
+        return None
+
+
 def process_children(pid):
-    out = []
-    for name in os.listdir("/proc"):
-        if name.isdigit():
-            stat = process_stat(int(name))
+    """Tests poll this among hundreds of processes, so it reads only the files of those that can be children. A child
+    is in its parent's session, or has begun its own."""
+    out, session = [], process_session(pid)
+    for other in map(int, filter(str.isdigit, os.listdir("/proc"))):
+        if process_session(other) in (session, other):
+            stat = process_stat(other)
             if stat and stat[1] == pid and stat[0] not in "ZX":
-                out.append(int(name))
+                out.append(other)
     return out
 
 
