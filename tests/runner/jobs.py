@@ -18,7 +18,8 @@ FIXED_SEED = 1
 SEED = "--seed {seed}"
 SEED_AND_PORT = SEED + " --port {port}"
 # These steps start before the others, in this order. They or those that need them would otherwise end the run alone.
-FIRST = ["install", "build", "libraries-node", "adapter-node", "wire", "cluster-1", "cluster-2", "upgrade"]
+FIRST = ["install", "build", "libraries-node", "adapter-node", "wire", "libraries-cluster", "adapter-cluster",
+         "libraries-judges", "cluster-1", "cluster-2", "upgrade", "libraries-together"]
 TSAN_PROGRAMS = ["link", "shelf", "senders", "threads_test"]
 
 
@@ -149,7 +150,7 @@ def libraries() -> list[Step]:
         steps.library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'", load=WAITING),
         steps.library_tests(RELEASE, "libraries-together", "tests/libraries --ignore tests/libraries/conformance"),
         steps.released_programs(RELEASE),
-        on(RELEASE, "libraries-judges", SCENARIOS, "tests/upgrade/run judges --port {port}",
+        on(RELEASE, "libraries-judges", SCENARIOS, f"tests/upgrade/run judges {SEED_AND_PORT}",
            needs=tuple(f"build-{language}" for language in LANGUAGES)),
         steps.web_lint(),
     ]
