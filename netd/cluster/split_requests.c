@@ -1,7 +1,7 @@
 /* Any node's netd serves `sierradb cluster buckets`, for one request at a time:
  *
- * 1. It checks the count, the members, their archive settings and their free disk space. The last
- *    two are in each node's gossiped note. It waits for that of a node whose netd has just started.
+ * 1. It checks the count, the members, the leaders, and the archive settings and free disk space in
+ *    each node's gossiped note. It waits for an election, and for the note of a new netd.
  * 2. It begins the cluster's membership list, and raises the data format. Both prevent a downgrade,
  *    so they follow all checks. Until the nodes have raised theirs, each tick repeats the request.
  * 3. It has bucket 0 commit the plan, and then answers.
@@ -20,8 +20,8 @@
 #define COMMIT_MS 15000U
 /* A request that couldn't reach bucket 0 is sent again, until it has waited this long. */
 #define RESEND_MS 10000U
-/* The wait for a note is bounded, since a supervisor may hang, and an old version sends none. */
-#define NOTES_MS 5000U
+/* That wait is bounded: a quorum may be lost, a supervisor hang, or an old version send no note. */
+#define SETTLE_MS 5000U
 /* A child needs so many tenths of its share of the log, for its indexes and merges too. Sorted runs
  * that hold the events need more. */
 #define SPACE_TENTHS           15U
@@ -31,7 +31,8 @@ static void cancel(struct cluster *cluster, struct msg_split_plan plan, struct b
 static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why);
 static bool check_members(struct cluster *cluster, uint32_t children, struct buf *why);
 static void check_nodes(const struct cluster_view *view, struct buf *why);
-static bool awaits_note(const struct cluster *cluster, const struct cluster_view *view);
+static bool is_settled(const struct cluster_view *view);
+static void check_leaders(const struct cluster_view *view, struct buf *why);
 static void check_archives(const struct cluster *cluster, const struct cluster_view *view,
                            struct buf *why);
 static void check_replicas(struct cluster *cluster, struct cluster_view *view, uint32_t children,
@@ -111,7 +112,7 @@ static void cancel(struct cluster *cluster, struct msg_split_plan plan, struct b
                         "`sierradb cluster status`");
 }
 
-/* If this returns false without a reason, it waits for a note, or for the nodes' new format. The
+/* If this returns false without a reason, it waits for a leader, a note or the new format. The
  * members are checked only until they pass. The next steps disturb them for a moment: with one
  * replica per bucket, a first list ends the sessions between the nodes. */
 static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why)
@@ -140,13 +141,15 @@ static bool check_members(struct cluster *cluster, uint32_t children, struct buf
         buf_printf(why, "this node hasn't reached its cluster yet");
     else
         check_nodes(&view, why);
-    const bool has_notes = !awaits_note(cluster, &view);
-    if (why->len == 0 && has_notes)
+    const bool may_judge = is_settled(&view) || waited_ms(cluster) >= SETTLE_MS;
+    if (may_judge) { /* Each of these checks keeps an earlier refusal. */
+        check_leaders(&view, why);
         check_archives(cluster, &view, why);
-    if (why->len == 0 && has_notes)
+    }
+    if (why->len == 0 && may_judge)
         check_replicas(cluster, &view, children, why);
     view_release(&view);
-    return why->len == 0 && has_notes;
+    return why->len == 0 && may_judge;
 }
 
 static void check_nodes(const struct cluster_view *view, struct buf *why)
@@ -168,21 +171,24 @@ static void check_nodes(const struct cluster_view *view, struct buf *why)
                        "bucket %" PRIu64 " is corrupt on node %" PRIu64 ": see sierradb verify",
                        view->replicas[i].bucket, view->replicas[i].node);
     }
+}
+
+/* A healthy bucket has no leader for a moment whenever its leadership is transferred. */
+static bool is_settled(const struct cluster_view *view)
+{
+    for (uint32_t node = 0; node < view->node_count; node++) {
+        if (view_shows(view, node) && view->nodes[node].alive && view->nodes[node].note.len == 0)
+            return false;
+    }
+    return view->buckets_led == view->bucket_count;
+}
+
+static void check_leaders(const struct cluster_view *view, struct buf *why)
+{
     for (uint32_t i = 0; i < view->bucket_count && why->len == 0; i++) {
         if (view->buckets[i].leader == VIEW_NONE)
             buf_printf(why, "bucket %u has no leader: see sierradb cluster status", i);
     }
-}
-
-static bool awaits_note(const struct cluster *cluster, const struct cluster_view *view)
-{
-    if (waited_ms(cluster) >= NOTES_MS)
-        return false;
-    for (uint32_t node = 0; node < view->node_count; node++) {
-        if (view_shows(view, node) && view->nodes[node].alive && view->nodes[node].note.len == 0)
-            return true;
-    }
-    return false;
 }
 
 /* A child is uploaded by the node that copies it from its parent, and that may be any node. */

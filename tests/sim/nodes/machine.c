@@ -386,6 +386,8 @@ static void on_turn(void *ctx, uint64_t time_ns)
             store_list(process->machine, msg.u.nodes.nodes);
         else if (msg.tag == TAG_split_plan)
             staging_on_plan(process->machine, &msg.u.split_plan);
+        else if (msg.tag == TAG_change_reply && world->faults[FAULT_SPLIT])
+            splits_on_reply(world, &msg.u.change_reply);
         else if (msg.tag == TAG_peer_hello)
             empty_on_refused(process, &msg.u.peer_hello);
         else if (msg.tag == TAG_hold)

@@ -22,6 +22,7 @@
 /* The pause after failed rounds grows to about a minute. */
 #define END_NS            (150 * SECOND)
 #define AMBUSH_UNTIL_NS   (50 * SECOND)
+#define ELECTION_NS       (3 * SECOND)
 #define STALL_NS_MAX      (3 * SECOND)
 #define FLIP_MARGIN_BYTES (8U << 10)
 
@@ -85,6 +86,15 @@ void splits_on_plan(struct machine *machine, const struct msg_split_plan *plan)
     splits_on_moment(machine);
 }
 
+void splits_on_reply(struct world *world, const struct msg_change_reply *reply)
+{
+    const struct span said = reply->refusal;
+    if (said.len > 0 && memmem(said.ptr, said.len, "no leader", strlen("no leader")) != NULL &&
+        world->sched.now_ns < reply->req_id + ELECTION_NS)
+        trace_fail(&world->trace, "a split is refused at once: %.*s", (int)said.len,
+                   (const char *)said.ptr);
+}
+
 /* Runs when a node stores a new plan, starts its staged replicas, or has switched. */
 void splits_on_moment(struct machine *machine)
 {
@@ -133,7 +143,8 @@ static void operate(void *ctx, uint64_t unused)
     sched_after(&world->sched, prng_range(prng, 10 * MS, SECOND), operate, world, 0);
 }
 
-/* The operator ignores the reply, and looks at what the nodes have been told. */
+/* The operator goes by what the nodes have been told, not by the reply. A request's id is its time,
+ * and never 0. */
 static void ask(struct world *world, enum node_change change, uint64_t count)
 {
     const uint32_t node = (uint32_t)prng_below(&world->prng, world->node_count);
@@ -141,11 +152,10 @@ static void ask(struct world *world, enum node_change change, uint64_t count)
     if (process == NULL)
         return;
     trace_line(&world->trace, "the operator asks n%u for %lu buckets", node, count);
-    netd_on_growth(
-        &process->netd,
-        &(struct msg){
-            .tag = TAG_change_req,
-            .u.change_req = {.req_id = ++world->splits.requests, .change = change, .node = count}});
+    netd_on_growth(&process->netd, &(struct msg){.tag = TAG_change_req,
+                                                 .u.change_req = {.req_id = world->sched.now_ns + 1,
+                                                                  .change = change,
+                                                                  .node = count}});
     process_wake(process);
 }
 

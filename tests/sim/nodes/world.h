@@ -201,7 +201,7 @@ struct splits {
     uint32_t wanted;  /* the target number of buckets */
     uint32_t cancels; /* how many more times the operator asks to cancel a plan */
     /* An *ambush* is a fault that is aimed at a step of the split. Its chance is in millionths. */
-    uint64_t requests, ambush_chance;
+    uint64_t ambush_chance;
     uint64_t revision; /* the revision of the newest plan that any node has heard of */
     bool is_open;      /* the newest plan is neither switched nor cancelled */
     bool is_calm;      /* the operator waits until the faults have ended */
@@ -319,6 +319,8 @@ void splits_await_end(struct world *world);
 /* Records a plan that netd offers to the machine's supervisor. Fails the run if the plan is
  * cancelled without a cause. */
 void splits_on_plan(struct machine *machine, const struct msg_split_plan *plan);
+/* Fails the run if netd refuses a split for lack of a leader before an election could end. */
+void splits_on_reply(struct world *world, const struct msg_change_reply *reply);
 /* May schedule a fault. Call this when the split makes progress on the machine. */
 void splits_on_moment(struct machine *machine);
 /* May schedule faults. Call this when the machine's replica of bucket 0 is the first to commit a
