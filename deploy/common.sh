@@ -113,7 +113,10 @@ venv() {
         if [[ ! -x "$root/.venv/bin/pip" ]]; then
             # .python-version is the newest that has builds of all packages. Without it, Debian's of [python] serves.
             python=python$(<"$root/.python-version")
-            "$python" -c 'import ensurepip' 2>/dev/null || python=/usr/bin/python3
+            if ! "$python" -c 'import ensurepip' 2>/dev/null; then
+                say "$python is missing, or lacks ensurepip: using $(/usr/bin/python3 --version) instead"
+                python=/usr/bin/python3
+            fi
             "$python" -m venv "$root/.venv"
             # Debian 12's pip takes twice as long to install the tests' packages.
             "${install[@]}" pip==26.3.1
