@@ -7,11 +7,11 @@ ALLOWED."""
 import os
 import re
 import signal
-import subprocess
 from pathlib import Path
 
 from . import acts
 from .node import Node, wait_for
+from .preload import build_preload
 
 PROGRAMS = ("sierradb-netd", "sierradb-bucketd", "sierradb-webd")
 # The acts that each program needs. netd is the network process, and webd serves the console. Each bucket (a shard) has
@@ -26,8 +26,7 @@ def place_programs(folder: Path, data: str, real: dict[str, str], seen: str, als
 
     `real` has the path of each real program, `seen` is the folder's path as the node sees it, and `also` is one more
     library to preload."""
-    subprocess.run(["cc", "-std=gnu2x", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", f'-DDATA_DIR="{data}"',
-                    "-o", folder / "acts.so", Path(__file__).with_suffix(".c")], check=True)
+    build_preload(Path(__file__).with_suffix(".c"), folder / "acts.so", DATA_DIR=data)
     for program, path in real.items():
         script = folder / program
         script.write_text(f'#!/bin/sh\nexport ASAN_OPTIONS="$ASAN_OPTIONS:verify_asan_link_order=0"\n'

@@ -12,11 +12,11 @@ while no request is in flight. The times of files stay the kernel's."""
 import ctypes
 import mmap
 import os
-import subprocess
 import time
 from pathlib import Path
 
 from .node import build_dir
+from .preload import build_preload
 from .wrapper import wrapped_build
 
 WALL, MONOTONIC = 0, 1  # struct offsets of clocks.c
@@ -29,8 +29,7 @@ class Clocks:
         folder = Path(folder).absolute()
         folder.mkdir(parents=True)
         library, path = folder / "clocks.so", folder / "offsets"
-        subprocess.run(["cc", "-std=gnu2x", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library,
-                        Path(__file__).with_suffix(".c")], check=True)
+        build_preload(Path(__file__).with_suffix(".c"), library)
         path.write_bytes(bytes(16))
         with path.open("r+b") as file:
             self._offsets_ns = (ctypes.c_int64 * 2).from_buffer(mmap.mmap(file.fileno(), 0))

@@ -11,11 +11,11 @@ command line and the archive don't."""
 
 import ctypes
 import mmap
-import subprocess
 import time
 from pathlib import Path
 
 from .node import build_dir
+from .preload import build_preload
 from .wrapper import wrapped_build
 
 FULL_UNTIL_NS, CHANGES_LEFT, SYNC_US_MIN, SYNC_US_MAX = FIELDS = range(4)  # struct disk of disks.c
@@ -27,8 +27,7 @@ class Disk:
         folder = Path(folder).absolute()
         folder.mkdir(parents=True)
         library, path = folder / "disks.so", folder / "state"
-        subprocess.run(["cc", "-std=gnu2x", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library,
-                        Path(__file__).with_suffix(".c")], check=True)
+        build_preload(Path(__file__).with_suffix(".c"), library)
         path.write_bytes(bytes(8 * len(FIELDS)))
         with path.open("r+b") as file:
             self._state = (ctypes.c_int64 * len(FIELDS)).from_buffer(mmap.mmap(file.fileno(), 0))

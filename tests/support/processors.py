@@ -7,11 +7,11 @@ import os
 import subprocess
 import sys
 import tempfile
+from pathlib import Path
 
 from .node import build_dir
+from .preload import build_preload
 from .wrapper import wrapped_build
-
-HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 def build_for(processors, folder, build=None):
@@ -24,8 +24,7 @@ export LD_PRELOAD="{library} $LD_PRELOAD"
 export ASAN_OPTIONS="$ASAN_OPTIONS:verify_asan_link_order=0"
 exec "$REAL" "$@"
 """)
-    subprocess.run(["cc", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, os.path.join(HERE, "processors.c")],
-                   check=True)
+    build_preload(Path(__file__).with_suffix(".c"), library)
     for name in set(os.listdir(build)) - set(os.listdir(folder)):
         os.symlink(os.path.join(build, name), os.path.join(folder, name))
     return folder

@@ -5,12 +5,12 @@ driver, behind the interface of Python's blocking client. `store` comes from sup
 tests share, so each uses a random `name` for its streams."""
 
 import functools
-import subprocess
 import uuid
 from pathlib import Path
 
 import pytest
 from driver import TESTED, Driver, RemoteClient
+from support.preload import build_preload
 from support.proxy import Proxy
 from support.timing import DEADLINE_S
 
@@ -55,8 +55,7 @@ def db(connect, store, request):
 def with_names(library, tmp_path):
     """Yields a driver in which "silent.test" never resolves, and "several.test" is 127.0.0.21 and 127.0.0.1
     (names.c)."""
-    subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", tmp_path / "names.so",
-                    Path(__file__).with_name("names.c")], check=True)
+    build_preload(Path(__file__).with_name("names.c"), tmp_path / "names.so")
     driver = Driver(library.args[0].name, LD_PRELOAD=str(tmp_path / "names.so"))
     yield driver
     driver.end()

@@ -10,13 +10,13 @@ node. `fill` appends enough to seal segments, so that older events must be read 
 import contextlib
 import os
 import socket
-import subprocess
 import threading
 from pathlib import Path
 
 import pytest
 from support.cluster import SECRET, Cluster, make_older
 from support.node import build_dir, wait_for
+from support.preload import build_preload
 from support.resp import Error
 from support.wrapper import wrapped_build
 
@@ -146,8 +146,7 @@ class Trio(Cluster):
 @pytest.fixture(scope="module")
 def library(tmp_path_factory):
     path = tmp_path_factory.mktemp("library") / "slow_reads.so"
-    subprocess.run(["cc", "-std=gnu2x", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC", "-o", path,
-                    Path(__file__).parents[2] / "support/slow_reads.c"], check=True)
+    build_preload(Path(__file__).parents[2] / "support/slow_reads.c", path)
     return path
 
 

@@ -11,7 +11,6 @@ an erasure, for which bucketd replaces a file of its log."""
 import ctypes
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -19,6 +18,7 @@ from support import acts
 from support.acts import try_all
 from support.certificate import Certificate, Secure
 from support.node import ROOT, Node, build_dir, sanitized, wait_for
+from support.preload import build_preload
 
 # The kernel's version of the ABI: landlock_create_ruleset(NULL, 0, LANDLOCK_CREATE_RULESET_VERSION).
 NEWEST = ctypes.CDLL(None).syscall(444, 0, 0, 1)
@@ -31,9 +31,7 @@ def folder(tmp_path_factory):
     programs = folder / "build" / "supervisor"
     programs.mkdir(parents=True)
     shutil.copy(Path(build_dir()) / "supervisor" / "sierradb", programs)
-    subprocess.run(["cc", "-std=gnu2x", "-D_GNU_SOURCE", "-Wall", "-Werror", "-shared", "-fPIC",
-                    f'-DVERSION_FILE="{folder}/version"', "-o", folder / "old.so",
-                    Path(ROOT) / "tests/support/old_landlock.c"], check=True)
+    build_preload(Path(ROOT, "tests/support/old_landlock.c"), folder / "old.so", VERSION_FILE=folder / "version")
     real = {program: f"{build_dir()}/{program.removeprefix('sierradb-')}/{program}" for program in acts.PROGRAMS}
     acts.place_programs(programs, str(folder / "data"), real, str(programs), also=f"{folder}/old.so")
     return folder
