@@ -86,27 +86,36 @@ static_libraries() {
         "$libraries/no-p11-kit.a"
 }
 
+# add_licence FOLDER LIBRARIES ARCHIVE: adds that archive's copyright file, and prints its line of VERSIONS.
+add_licence() {
+    local folder=$1 libraries=$2 archive=$3 owner name version
+    if [[ $archive == "$libraries"/* ]]; then
+        name=$(basename "$archive" .a)
+        version=$(<"$libraries/$name.version")
+        cp "$libraries/$name.copyright" "$folder/"
+    elif owner=$(dpkg-query --search "$(realpath "$archive")" 2>/dev/null); then
+        # shellcheck disable=SC2016 # dpkg-query fills these in
+        read -r name version < <(dpkg-query -W -f '${source:Package} ${source:Version}\n' "${owner%%:*}")
+        cp "/usr/share/doc/${owner%%:*}/copyright" "$folder/$name.copyright"
+    elif [[ $archive =~ /gcc/[^/]+/([0-9.]+)/libgcc(_eh)?\.a$ ]]; then # The compiler needn't be Debian's.
+        version=${BASH_REMATCH[1]}
+        name=gcc-${version%%.*}
+        cp "$root/deploy/tarball-libgcc.txt" "$folder/$name.copyright"
+    else
+        fail "the programs contain $archive, whose licence is unknown: link with Debian's build of that library"
+    fi
+    echo "$name=$version"
+}
+
 # add_licences FOLDER LIBRARIES MAP...: the copyright file and the version of each library that the linker has used.
 add_licences() {
-    local folder=$1 libraries=$2 archive package name version
+    local folder=$1 libraries=$2 archive
     shift 2
     mkdir -p "$folder"
     cp -RL /usr/share/common-licenses "$folder/"
     cp "$root/deploy/tarball-libraries.txt" "$folder/README"
     while read -r archive; do
-        case $archive in
-            */no-p11-kit.a) continue ;;
-            "$libraries"/*)
-                name=$(basename "$archive" .a)
-                version=$(<"$libraries/$name.version")
-                cp "$libraries/$name.copyright" "$folder/" ;;
-            *)
-                package=$(dpkg-query --search "$(realpath "$archive")" | cut -d: -f1)
-                # shellcheck disable=SC2016 # dpkg-query fills these in
-                read -r name version < <(dpkg-query -W -f '${source:Package} ${source:Version}\n' "$package")
-                cp "/usr/share/doc/$package/copyright" "$folder/$name.copyright" ;;
-        esac
-        echo "$name=$version"
+        [[ $archive == */no-p11-kit.a ]] || add_licence "$folder" "$libraries" "$archive"
     done < <(sed -n 's|^\(/[^(]*\.a\)(.*|\1|p' "$@" | sort -u) >"$folder/VERSIONS"
     sort -u -o "$folder/VERSIONS" "$folder/VERSIONS"
 }
