@@ -15,11 +15,14 @@
 #include "tests/sim/planted/planted.h"
 #include "tests/sim/cluster/cl_internal.h"
 
+/* SLOWDOWN is how many times as much CPU a run may take in this build. */
 #if defined(__SANITIZE_ADDRESS__)
 #include <sanitizer/lsan_interface.h>
-#define LEAKS() __lsan_do_recoverable_leak_check()
+#define LEAKS()  __lsan_do_recoverable_leak_check()
+#define SLOWDOWN 10u
 #else
-#define LEAKS() 0
+#define LEAKS()  0
+#define SLOWDOWN 1u
 #endif
 
 const char *const cl_plant_names[] = {
@@ -204,6 +207,7 @@ static size_t read_all(int fd, void *to, size_t len);
 void cl_run(const struct cl_options *options, unsigned seconds_max, struct cl_result *ret_result)
 {
     int result[2], error[2];
+    seconds_max *= SLOWDOWN;
     fflush(stdout);
     ASSERT(pipe(result) == 0 && pipe(error) == 0);
     pid_t child = fork();

@@ -10,7 +10,7 @@ struct cl_result {
     char failure[600];
 };
 
-/* seconds_max: so much CPU, then it counts as failed. */
+/* A run fails once it has taken seconds_max of CPU, or a multiple of that with sanitizers. */
 void cl_run(const struct cl_options *options, unsigned seconds_max, struct cl_result *ret_result);
 /* Tries to make a failing run smaller, for seconds_max at most: fewer fault classes, operations,
  * crashes, storms. It must still fail in the way that `failure` tells. Prints what it finds. */
