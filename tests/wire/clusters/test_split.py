@@ -169,6 +169,24 @@ def test_a_node_whose_supervisor_hangs_is_awaited_and_then_named(start, next_por
 
 
 @pytest.mark.slow
+def test_a_bucket_without_a_leader_is_awaited_and_then_named(start, tmp_path):
+    held = tmp_path / "held"
+    script = f'while [ -e "{held}" ]; do kill -0 $PPID || exit; sleep 0.1; done\nexec "$REAL" "$@"'
+    node = start({"bucket.count": 2}, build=wrapped_build(build_dir(), str(tmp_path / "build"), script))
+    held.touch()
+    node.kill_child(1)
+    wait_for("the loss", lambda: "bucket 1 takes no appends" in node.cli("cluster", "status", "-d", node.dir).stdout)
+    began = time.monotonic()
+    refused = buckets(node, 4, check=False)
+    assert time.monotonic() - began > 4.9
+    assert refused.returncode == 1 and refused.stderr.startswith("sierradb: bucket 1 has no leader")
+    assert split_of(node) == {}
+    held.unlink()
+    waited(node)
+    buckets(node, 4)
+
+
+@pytest.mark.slow
 def test_one_bucket_becomes_four_and_then_sixteen_with_the_old_settings(start):
     node = start(ONE)
     pid, stored = node.pid, fill(node)
