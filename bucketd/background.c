@@ -13,20 +13,24 @@
 static void run(void *ctx);
 static void on_ended(uv_poll_t *poll, int status, int events);
 
-void background_start(struct background *background, uv_loop_t *loop, struct disk *disk,
-                      struct job *job)
+void background_init(struct background *background, uv_loop_t *loop, struct disk *disk)
+{
+    *background = (struct background){.disk = disk};
+    background->ended = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    ASSERT(background->ended >= 0);
+    ASSERT(uv_sem_init(&background->started, 0) == 0);
+    ASSERT(uv_poll_init(loop, &background->poll, background->ended) == 0);
+    background->poll.data = background;
+    ASSERT(uv_poll_start(&background->poll, UV_READABLE, on_ended) == 0);
+    uv_unref((uv_handle_t *)&background->poll);
+}
+
+void background_start(struct background *background, struct job *job)
 {
     ASSERT(background->job == NULL);
-    if (background->disk == NULL) {
-        background->disk = disk;
-        background->ended = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-        background->poll.data = background;
-        ASSERT(background->ended >= 0);
-        ASSERT(uv_poll_init(loop, &background->poll, background->ended) == 0);
-        ASSERT(uv_poll_start(&background->poll, UV_READABLE, on_ended) == 0);
-        ASSERT(uv_sem_init(&background->started, 0) == 0);
+    if (!background->has_thread)
         ASSERT(uv_thread_create(&background->thread, run, background) == 0);
-    }
+    background->has_thread = true;
     background->job = job;
     uv_ref((uv_handle_t *)&background->poll);
     uv_sem_post(&background->started);
@@ -35,10 +39,10 @@ void background_start(struct background *background, uv_loop_t *loop, struct dis
 void background_release(struct background *background)
 {
     ASSERT(background->job == NULL);
-    if (background->disk == NULL)
-        return;
-    uv_sem_post(&background->started);
-    ASSERT(uv_thread_join(&background->thread) == 0);
+    if (background->has_thread) {
+        uv_sem_post(&background->started);
+        ASSERT(uv_thread_join(&background->thread) == 0);
+    }
     uv_sem_destroy(&background->started);
     uv_close((uv_handle_t *)&background->poll, NULL);
     close(background->ended);

@@ -136,7 +136,7 @@ bool env_posix_do_jobs(struct env_posix *env, bool flush_awaited)
         flusher_start(&env->flusher, take_first(flushes));
     struct job_list *merges = &env->lanes[JOB_MERGE].waiting;
     if (merges->first != NULL && env->background.job == NULL)
-        background_start(&env->background, env->loop, env->env.disk, take_first(merges));
+        background_start(&env->background, take_first(merges));
     for (unsigned kind = 0; kind < JOB_KINDS; kind++)
         start_waiting(env, &env->lanes[kind]);
     struct job *job;
@@ -202,6 +202,7 @@ void env_posix_init(struct env_posix *env, uv_loop_t *loop, struct disk *disk,
                   [JOB_MERGE] = {.threads = 0}},
     };
     flusher_init(&env->flusher, loop, disk);
+    background_init(&env->background, loop, disk);
     /* libuv reads it when the first job comes. One thread is for watch.h. */
     char threads[16];
     snprintf(threads, sizeof threads, "%u", read_threads + build_threads + 3);

@@ -231,6 +231,7 @@ unit_tests = [
     [bucket_core_lib, proto_lib, common_lib]],
   ['cpu_wait', ['bucketd/cpu_wait_test.c', '../../bucketd/cpu_wait.c'], [common_lib]],
   ['flusher', ['bucketd/flusher_test.c', '../../bucketd/flusher.c'], [common_lib]],
+  ['background', ['bucketd/background_test.c', '../../bucketd/background.c'], [common_lib]],
   ['holes', ['bucketd/holes_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
     [bucket_core_lib, proto_lib, common_lib]],
   ['backlog', ['bucketd/backlog_test.c', 'bucketd/bucket_run.c', 'bucketd/mem_disk.c'],
