@@ -35,10 +35,9 @@ void archive_next_turn(struct node *node)
         *upload = (struct staged_upload){0};
     }
     if (upload->generation == 0 && divides && helper_has_ended(helper) &&
-        node->archive_health.point.state == RECOVERY_KNOWN) {
+        node->archive_health.point.state == RECOVERY_KNOWN &&
+        helper_begin(helper, node->config, buf_span(&node->meta->packed_plan)))
         upload->generation = generation;
-        helper_begin(helper, node->config, buf_span(&node->meta->packed_plan));
-    }
 }
 
 /* Answers the second archived's request with the dividers' commit points. These uploads take no

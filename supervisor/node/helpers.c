@@ -115,7 +115,7 @@ struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct 
     helper->timer.data = helper;
     if (!row->listens) {
         if (!row->begins_closed)
-            helper_begin(helper, config, (struct span){0});
+            ASSERT(helper_begin(helper, config, (struct span){0}));
         return helper;
     }
     helper->closed = false;
@@ -134,16 +134,19 @@ struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct 
     return helper;
 }
 
-void helper_begin(struct helper *helper, const struct config *config, struct span attached)
+bool helper_begin(struct helper *helper, const struct config *config, struct span attached)
 {
     if (helper == NULL)
-        return;
+        return true;
     ASSERT(helper->closed && helper->process == NULL && !helper->row->listens);
-    helper->closed = false;
-    helper->pause_ms = PAUSE_MS_MIN;
     if (helper->row->gets_credentials)
         helper->spec.config_fd = process_archived_config_fd(config, attached);
+    if (helper->spec.config_fd < 0)
+        return false;
+    helper->closed = false;
+    helper->pause_ms = PAUSE_MS_MIN;
     start(&helper->timer);
+    return true;
 }
 
 static struct opener_paths files_of_web(const struct config *config)

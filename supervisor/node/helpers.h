@@ -22,8 +22,9 @@ struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct 
                            const struct process_spec *spec, struct launch *launch,
                            const struct log *log);
 /* Starts an archived that is closed and has exited. It gets the packed message `attached` after its
- * configuration. */
-void helper_begin(struct helper *helper, const struct config *config, struct span attached);
+ * configuration. Returns false, and leaves it closed, if descriptors or memory are short. */
+bool helper_begin(struct helper *helper, const struct config *config,
+                  struct span attached) MUST_CHECK;
 /* Signals archived to report at once. If it has only just started, it misses the signal, but
  * reports anyway. */
 void helper_wake(struct helper *helper);

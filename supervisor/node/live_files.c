@@ -90,7 +90,7 @@ static int copy_file(const char *path)
     close(fd);
     const int copy = process_seal(&bytes);
     (void)fchmod(copy, 0400);
-    return copy;
+    return copy < 0 ? 0 : copy;
 }
 
 static void close_copies(int copies[static OPENER_COPIES])

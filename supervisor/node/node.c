@@ -141,6 +141,7 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
     node->boot = datadir_next_number(node->datadir);
     node->age_ms = clock_wall_ms();
     node->open_config_fd = process_config_fd(node->config, false, (struct span){0});
+    ASSERT(node->open_config_fd >= 0);
     return ERR_OK;
 }
 

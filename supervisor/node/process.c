@@ -56,10 +56,11 @@ struct process *process_start(uv_loop_t *loop, const struct process_spec *spec,
 {
     char *args[ARGS_MAX] = {0}, *env[ENV_MAX] = {0};
     unsigned count;
-    int opener_fd = opener_start(&spec->opens);
-    if (opener_fd < 0 && errno != 0) {
+    const bool has_config = spec->config_fd >= 0;
+    int opener_fd = has_config ? opener_start(&spec->opens) : -1;
+    if (!has_config || (opener_fd < 0 && errno != 0)) {
         log_error(log, "process.spawn_failed", "exe=\"%s\" error=\"%s\"", spec->program.path,
-                  strerror(errno));
+                  has_config ? strerror(errno) : "too many open files, or too little memory");
         return NULL;
     }
     make_args(spec, opener_fd >= 0, args);
@@ -351,9 +352,12 @@ static int seal_config(const struct config *config, bool secrets, char *proxy, s
 int process_seal(struct buf *bytes)
 {
     int fd = memfd_create("sierradb-config", MFD_CLOEXEC | MFD_ALLOW_SEALING);
-    ASSERT(fd >= 0);
-    ASSERT(datadir_write_all(fd, buf_span(bytes)));
-    ASSERT(fcntl(fd, F_ADD_SEALS, F_SEAL_WRITE | F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL) == 0);
+    const int seals = F_SEAL_WRITE | F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL;
+    if (fd >= 0 &&
+        !(datadir_write_all(fd, buf_span(bytes)) && fcntl(fd, F_ADD_SEALS, seals) == 0)) {
+        close(fd);
+        fd = -1;
+    }
     secret_release(bytes);
     return fd;
 }

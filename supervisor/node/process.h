@@ -62,7 +62,8 @@ enum err process_find_program(const char *name, const char *build_folder,
 bool process_try(struct program program, bool is_child, struct buf *why);
 /* Appends what a process that has ended has written to its input_fd, a file in memory. */
 void process_read_result(int fd, struct buf *out);
-/* Moves the bytes into a sealed file in memory, and wipes the buffer. Returns the descriptor. */
+/* Moves the bytes into a sealed file in memory, and wipes the buffer. Returns the descriptor, or -1
+ * if descriptors or memory are short. process_start fails with such a config_fd. */
 int process_seal(struct buf *bytes);
 /* The configuration in such a file. Returns its descriptor. Without secrets, other
  * words stand for those that are set: a process may have to know that there is a password.

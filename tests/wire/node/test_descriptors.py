@@ -6,6 +6,7 @@ events with that tag and all events."""
 
 import contextlib
 import re
+import resource
 import subprocess
 from collections.abc import Callable
 
@@ -75,6 +76,22 @@ def test_a_bucket_without_descriptors_starts_again_and_blames_no_file(start: Cal
     node.wait_child_replaced(0, bucket)
     node.stop()
     assert not re.search(r"event=\S*(damage|rebuil|assert)|damaged=[^0]", node.log_text())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("child", ["netd", 0])
+def test_a_supervisor_without_descriptors_restarts_a_child_later(start: Callable[..., Node], child: str | int) -> None:
+    node = start(SMALL_SEGMENTS)
+    fill(node, range(4))
+    soft, hard = resource.prlimit(node.pid, resource.RLIMIT_NOFILE)
+    resource.prlimit(node.pid, resource.RLIMIT_NOFILE, (3, hard))
+    node.kill_child(child)
+    wait_for("a failed start", lambda: re.search(r"event=(process.spawn_failed|assert)", node.log_text()))
+    assert "event=assert" not in node.log_text()
+    resource.prlimit(node.pid, resource.RLIMIT_NOFILE, (soft, hard))
+    node.wait_ready()
+    read_all(node, 4, 1)
+    node.stop()
 
 
 def test_a_limit_that_is_too_low_is_named_at_the_start(start: Callable[..., Node]) -> None:
