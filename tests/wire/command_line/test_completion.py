@@ -18,16 +18,21 @@ NAMES = [("t-\\$\\(", "t-$(touch made)"), ("t-\\`", "t-`touch made`"), ("t-\\$H"
          ("t-a\\\\", "t-a\\b"), ("t-\\(", "t-(a)"), ("t-Z", "t-Zürich"), ("t-e", "t-e\x1b[2Jx"), ("t-a=", "t-a=b@c"),
          ("t-orders:", "t-orders:17"), ("t-\\>", "t->made"), ("'t-17 ", "t-17 b"), ('"t-17', "t-17 b")]
 
+# These lines make SECONDS an ordinary variable, which stays 0.
+STOP_CLOCK = {"bash": "unset SECONDS; SECONDS=0",
+              "zsh": 'functions[_sierradb_names]="local -h SECONDS=0; $functions[_sierradb_names]"'}
+
 
 @pytest.fixture(params=["bash", "zsh"])
 def shell(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Shell]:
-    """The completions give up on a slow node. A fake `timeout` makes them wait, so that a busy machine fails no
-    test."""
+    """The completions give up on a slow node. A fake `timeout` and a stopped clock make them wait, so that a busy
+    machine fails no test."""
     tools = tmp_path / "tools"
     tools.mkdir()
     (tools / "timeout").write_text('#!/bin/sh\nshift\nexec "$@"\n')
     (tools / "timeout").chmod(0o755)
     one = Shell(request.param, tmp_path, {**WITH_SIERRADB, "PATH": f"{tools}:{WITH_SIERRADB['PATH']}"})
+    one.enter(STOP_CLOCK[request.param])
     yield one
     one.close()
 
