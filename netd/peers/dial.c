@@ -393,14 +393,17 @@ static void prove(struct dial *dial, struct span bytes)
     }
 }
 
+/* A hint isn't reported, because the node would then count as moved. Its own hints lead to it. */
 static void on_found(struct dial *dial, uint32_t node)
 {
     const struct peer_wire_callbacks *callbacks = &dial->wire->callbacks;
+    const bool is_hint = dial->address_next > dial->hints_from;
     char address[ADDRESS_TEXT_LEN];
     memcpy(address, dial->address, sizeof address);
     pause_longer(dial);
     hang_up(dial);
-    callbacks->on_found(callbacks->ctx, node, address);
+    if (!is_hint)
+        callbacks->on_found(callbacks->ctx, node, address);
 }
 
 /* The address is tried with each secret, and then as that of another node. */

@@ -2,6 +2,7 @@
  */
 #include <arpa/inet.h>
 #include <dirent.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
@@ -261,6 +262,34 @@ START_TEST(false_addresses_are_tried_and_left)
 }
 END_TEST
 
+static bool liar_is_dialled(struct test_cluster *unused)
+{
+    (void)unused;
+    return poll(&(struct pollfd){.fd = liar.silent, .events = POLLIN}, 1, 0) == 1;
+}
+
+/* After a handshake has failed, the node at that address is asked who it is. If the address then
+ * counted as learned, it would enter the membership list. */
+START_TEST(a_hint_stays_one_after_a_broken_handshake)
+{
+    liar_init();
+    cluster.ports[1] = free_port(&liar.silent);
+    ASSERT(setsockopt(liar.silent, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int)) == 0);
+    ASSERT(listen(liar.silent, 1) == 0);
+    start(0, 10);
+    lie(1, cluster.ports[1], false);
+    test_run_until(&cluster, liar_is_dialled);
+    const int broken = accept(liar.silent, NULL, NULL);
+    close(liar.silent);
+    start(1, 11);
+    ASSERT(write(broken, "no handshake", 12) == 12);
+    test_run_until(&cluster, test_all_alive);
+    ck_assert(span_equal(info_of(0, 1).found, span_str("mdns")));
+    close(broken);
+    close(liar.fd);
+}
+END_TEST
+
 START_TEST(sessions_outlast_lies_and_noise)
 {
     struct prng prng = {.state = 5};
@@ -310,6 +339,7 @@ int main(void)
     tcase_add_test(tcase, switched_off_it_opens_nothing);
     tcase_add_test(tcase, other_programs_get_answers);
     SLOW(tcase_add_test(tcase, false_addresses_are_tried_and_left));
+    tcase_add_test(tcase, a_hint_stays_one_after_a_broken_handshake);
     tcase_add_test(tcase, sessions_outlast_lies_and_noise);
     return run_case(tcase);
 }
