@@ -4,8 +4,8 @@
  *
  * One pass of tries covers the addresses of the node's name, then those that were learned, then
  * hints. A learned address is one that the node has announced, that its hello came from, or at
- * which it has answered the question "who is there?" (PEER_WHO). No address is trusted: a
- * connection counts only after the handshake has proved the node.
+ * which it has answered the question "who is there?" (PEER_WHO), unless that was a hint. No
+ * address is trusted: a connection counts only after the handshake has proved the node.
  *
  * If the node at an address refuses the handshake, it is asked who it is, because it may be another
  * node of this cluster. Older releases refuse that question too. They are dialled as one of the
@@ -35,17 +35,22 @@ void peer_wire_heard_at(struct peer_wire *wire, uint32_t node, const char *addre
 }
 
 /* address_next is one past the address in use, here and below. */
+bool addresses_is_hint(const struct dial *dial)
+{
+    return dial->address_next > dial->hints_from;
+}
+
 bool peer_wire_by_heard(const struct peer_wire *wire, uint32_t node)
 {
     const struct dial *dial = &wire->dials[node];
     return dial->state == DIAL_CONNECTED && dial->address_next > dial->heard_from &&
-           dial->address_next <= dial->hints_from;
+           !addresses_is_hint(dial);
 }
 
 bool peer_wire_by_hint(const struct peer_wire *wire, uint32_t node)
 {
     const struct dial *dial = &wire->dials[node];
-    return dial->state == DIAL_CONNECTED && dial->address_next > dial->hints_from;
+    return dial->state == DIAL_CONNECTED && addresses_is_hint(dial);
 }
 
 const char *peer_wire_address(const struct peer_wire *wire, uint32_t node)

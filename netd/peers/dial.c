@@ -271,7 +271,7 @@ static void on_connect(uv_connect_t *request, int status)
     if (status != 0) {
         log_debug(wire->log, "peer.unreachable", "node=%u address=\"%s\" error=\"%s\"", dial->node,
                   dial->address, uv_strerror(status));
-        bool named = !dial->is_seed && dial->address_next <= dial->hints_from;
+        bool named = !dial->is_seed && !addresses_is_hint(dial);
         pause_longer(dial);
         hang_up(dial);
         if (status == UV_ECONNREFUSED && named)
@@ -397,7 +397,7 @@ static void prove(struct dial *dial, struct span bytes)
 static void on_found(struct dial *dial, uint32_t node)
 {
     const struct peer_wire_callbacks *callbacks = &dial->wire->callbacks;
-    const bool is_hint = dial->address_next > dial->hints_from;
+    const bool is_hint = addresses_is_hint(dial);
     char address[ADDRESS_TEXT_LEN];
     memcpy(address, dial->address, sizeof address);
     pause_longer(dial);

@@ -50,7 +50,7 @@ struct peer_wire_callbacks {
      * made to us. It closes. */
     void (*on_denied)(void *ctx, const char *address, uint32_t node, enum peer_refusal refusal);
     /* The node has proved to be at this "ip:port", where none or another one was expected. It may
-     * be this node itself, or one that isn't dialled yet. */
+     * be this node itself, or one that isn't dialled yet. The address is never a hint. */
     void (*on_found)(void *ctx, uint32_t node, const char *address);
     /* The connection has ended, by us or the other side; the pointer is invalid from here on. */
     void (*on_source_lost)(void *ctx, struct peer_source *source);

@@ -119,6 +119,8 @@ struct peer_wire {
 bool addresses_take_literal(struct dial *dial);
 /* Begins a round of tries, with the name's addresses as they were last looked up. */
 void addresses_collect(struct dial *dial);
+/* Whether the address in use is a hint. */
+bool addresses_is_hint(const struct dial *dial);
 /* The connection at hand has a session, so the other learned addresses are dropped. */
 void addresses_on_proven(struct dial *dial);
 /* The address at hand has refused a handshake that expected `refused`. Returns whom the next one
