@@ -78,7 +78,6 @@ def test_a_bucket_without_descriptors_starts_again_and_blames_no_file(start: Cal
     assert not re.search(r"event=\S*(damage|rebuil|assert)|damaged=[^0]", node.log_text())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("child", ["netd", 0])
 def test_a_supervisor_without_descriptors_restarts_a_child_later(start: Callable[..., Node], child: str | int) -> None:
     node = start(SMALL_SEGMENTS)
