@@ -228,7 +228,8 @@ class Node:
 
     def processor_s(self):
         """Processor time of its processes: what a command costs, whatever else the machine does."""
-        return sum(process_stat(pid)[2] for pid in self.children().values())
+        # This is the id of a process's CPU clock. The times in /proc/PID/stat are cut to 10 ms each.
+        return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.children().values())
 
     def child(self, which, timeout=DEADLINE_S):
         return wait_for(f"a process of {which}", lambda: self.children().get(which), timeout)

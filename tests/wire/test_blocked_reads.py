@@ -11,7 +11,7 @@ from shared.replies import assert_refused as refused
 from shared.replies import fields
 from shared.replies import is_null as nothing
 from support import ids, resp
-from support.node import process_stat, wait_for
+from support.node import wait_for
 from support.resp import Error
 
 
@@ -114,9 +114,9 @@ def test_blocked_clients_cost_nothing(start):
     for number, client in enumerate(clients):
         client.send("XREAD", "BLOCK", 0, "STREAMS", f"s-{number % 100}", "$")
     wait_for("all block", lambda: blocked_clients(node) == 800)
-    before = sum(process_stat(pid)[2] for pid in children)
+    before = node.processor_s()
     assert woken() < idle + 80
-    assert round(sum(process_stat(pid)[2] for pid in children) - before, 2) <= 0.02
+    assert node.processor_s() - before <= 0.02
     with node.client() as writer:
         writer.ok("XADD", "s-7", "*", "a", "b")
         for client in clients[7::100]:
