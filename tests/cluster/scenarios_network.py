@@ -2,15 +2,18 @@
 
 import os
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import hiredis
 from checker import SECOND
 from history import now
 from network import CLIENT
-from nodes import BUCKETS, wait_for
+from nodes import BUCKETS, leaders_of, wait_for
 from scenario import NO_QUORUM_S, busiest, led_by, outage, scenario
 from trial import Direct, percentile
 from workload import ACTIVE, KEYS
+
+LARGE_EVENTS, LARGE_BYTES = 4, 7 << 20
 
 
 @scenario(network="namespaces")
@@ -218,17 +221,67 @@ def large_transaction_once(trial):
     trial.expect(copies < trial.cluster.count - 1 + 0.5, f"each replica gets it once: {copies:.2f} copies")
 
 
+@scenario(network="namespaces", nodes=3)
+def large_transaction_deposed(trial):
+    """A leader is deposed while it replicates 28 MiB: the transaction is acknowledged, and stored once"""
+    trial.cluster.network.narrow_between(100)
+    for depose in (pause_followers, pause_leader):
+        leader = trial.cluster.nodes[leaders_of(trial.cluster.wait_leaders_settled(0))[0]]
+        # Any version is accepted, so only the store itself can prevent a second copy.
+        words, sent = large_words(trial, 0, "any"), bytes_sent_by(leader)
+        with Direct(leader) as direct, ThreadPoolExecutor() as threads:
+            answer = threads.submit(direct.cmd, "EMAPPEND", KEYS[0], *words)
+            wait_for("replication has begun", lambda it=leader, at=sent: bytes_sent_by(it) > at + LARGE_BYTES // 2)
+            trial.fault(depose.__name__)
+            go_on = depose(trial.cluster, leader, 0)
+            trial.expect(not answer.done(), f"{depose.__name__}: the transaction is still in flight")
+            go_on()
+            reply = answer.result()
+        trial.expect(trial.took_all(reply), f"{depose.__name__}: it is acknowledged: {str(reply)[:200]}")
+        trial.cluster.wait_settled()
+    trial.healed()
+    trial.finish()
+
+
+def pause_followers(cluster, leader, bucket):
+    """The leader steps down with the transaction in its log. Returns the function that resumes the followers. The first
+    can't win against that log, so the transaction is resent to a leader that already has it."""
+    def count(event):
+        return leader.log_text().count(f"proc=bucketd-{bucket} event=leader.{event}")
+
+    def go_on():
+        first()
+        wait_for("the old leader is elected again", lambda: count("begins") > terms)
+        second()
+    losses, terms = count("quorum_lost"), count("begins")
+    first, second = (node.pause(bucket) for node in cluster.nodes if node is not leader)
+    wait_for("the leader has lost its quorum", lambda: count("quorum_lost") > losses)
+    return go_on
+
+
+def pause_leader(cluster, leader, bucket):
+    """A replica that lacks the transaction takes over. Returns the function that resumes the old leader."""
+    go_on, other = leader.pause(), (leader.index + 1) % cluster.count
+    wait_for("another leader", lambda: cluster.leader(bucket, ask=other) != leader.index)
+    return go_on
+
+
+def large_words(trial, bucket, expected):
+    """Records a transaction of four large events in the history, and returns EMAPPEND's arguments after the key."""
+    payloads = [os.urandom(LARGE_BYTES) for _ in range(LARGE_EVENTS)]
+    names = trial.mine_all(bucket, [(f"large{i}", expected, None, payload) for i, payload in enumerate(payloads)])
+    return [word for i, name in enumerate(names)
+            for word in (f"large{i}", name, "EXPECTED_VERSION", expected, "PAYLOAD", payloads[i])]
+
+
 def store_large_transaction(trial):
     """Returns the traffic between the nodes, in copies of it."""
-    cluster, mbit, size = trial.cluster, 200, 7 << 20
+    cluster, mbit, size = trial.cluster, 200, LARGE_EVENTS * LARGE_BYTES
     cluster.network.narrow(mbit)
     bucket = 0
     leader = cluster.nodes[cluster.leader(bucket)]
     terms, sent = terms_of(cluster), bytes_sent(cluster)
-    payloads = [os.urandom(size) for _ in range(4)]
-    names = trial.mine_all(bucket, [(f"large{i}", "empty", None, payload) for i, payload in enumerate(payloads)])
-    words = [word for i, name in enumerate(names)
-             for word in (f"large{i}", name, "EXPECTED_VERSION", "empty", "PAYLOAD", payloads[i])]
+    words = large_words(trial, bucket, "empty")
     start = trial.fault("a transaction of 28 MiB")
     with Direct(leader, 60.0) as direct:
         reply = direct.cmd("EMAPPEND", KEYS[bucket], *words)
@@ -236,9 +289,9 @@ def store_large_transaction(trial):
     stored = trial.took_all(reply)
     trial.run_for(2.0)
     moved = {b: (terms[b], term) for b, term in terms_of(cluster).items() if term != terms[b]}
-    copies = (bytes_sent(cluster) - sent) / (len(payloads) * size)
+    copies = (bytes_sent(cluster) - sent) / size
     # They come from the client to the leader, and then go to one follower: that is a quorum.
-    least = 2 * len(payloads) * size * 8 / (mbit * 1e6)
+    least = 2 * size * 8 / (mbit * 1e6)
     trial.healed()
     trial.wait_progress("after the transaction")
     trial.finish()
@@ -263,4 +316,8 @@ def terms_of(cluster):
 
 def bytes_sent(cluster):
     """Between nodes, by all of them."""
-    return sum(node["bytes_out"] for ask in cluster.nodes for node in ask.report()["nodes"] if node["self"])
+    return sum(map(bytes_sent_by, cluster.nodes))
+
+
+def bytes_sent_by(ask):
+    return sum(node["bytes_out"] for node in ask.report()["nodes"] if node["self"])
