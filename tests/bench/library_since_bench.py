@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from library_bench import CALLERS, CYCLES, PAYLOAD, PROGRAM_CYCLES, PROGRAMS, ROOT, STREAM_EVENTS, STREAMS, any_stream
-from support.node import Node, build_dir, first_port
+from support.node import Node, build_dir, first_port, process_cpu_s
 
 from tests.bench.thresholds import Thresholds
 
@@ -38,11 +38,6 @@ class Side(NamedTuple):
 
     pid: int
     run: Callable[[str, int], tuple[float, int]]
-
-
-def cpu_s(*pids: int) -> float:
-    """Returns the CPU time of these processes, from the clock that Linux derives from each one's id."""
-    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
 def load(folder: Path) -> Any:
@@ -103,9 +98,10 @@ def program_side(language: str, folder: Path, url: str) -> Iterator[Side]:
 
 def compare(bench: Thresholds, sides: list[Side], node: Node, kind: str, callers: int) -> None:
     def measure(side: Side, costs: list[tuple[float, float]]) -> float:
-        client_s, node_s = cpu_s(side.pid), cpu_s(*node_pids)
+        client_s, node_s = process_cpu_s(side.pid), process_cpu_s(*node_pids)
         rate, count = side.run(kind, callers)
-        costs.append((1e6 * (cpu_s(side.pid) - client_s) / count, 1e6 * (cpu_s(*node_pids) - node_s) / count))
+        costs.append((1e6 * (process_cpu_s(side.pid) - client_s) / count,
+                      1e6 * (process_cpu_s(*node_pids) - node_s) / count))
         return rate
 
     node_pids, costs = list(node.children().values()), ([], [])

@@ -55,6 +55,12 @@ def process_stat(pid):
     return fields[0], int(fields[1]), (int(fields[11]) + int(fields[12])) / ticks
 
 
+def process_cpu_s(*pids):
+    """Returns the exact CPU time of these processes, which process_stat cuts to ticks of 10 ms."""
+    # The clock's id is derived from the process's, as in clock_getcpuclockid(3).
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
 def process_alive(pid):
     stat = process_stat(pid)
     return stat is not None and stat[0] not in "ZX"
@@ -228,8 +234,7 @@ class Node:
 
     def processor_s(self):
         """Processor time of its processes: what a command costs, whatever else the machine does."""
-        # This is the id of a process's CPU clock. The times in /proc/PID/stat are cut to 10 ms each.
-        return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.children().values())
+        return process_cpu_s(*self.children().values())
 
     def child(self, which, timeout=DEADLINE_S):
         return wait_for(f"a process of {which}", lambda: self.children().get(which), timeout)

@@ -22,7 +22,7 @@ from pathlib import Path
 
 from tests.bench.scale.cgroups import Group
 from tests.support import resp
-from tests.support.node import process_argv, process_children, wait_for
+from tests.support.node import process_argv, process_children, process_cpu_s, wait_for
 from tests.support.wrapper import wrapped_build
 
 # These constants must equal those in page.h and load.c.
@@ -69,10 +69,6 @@ class Sample:
     netd_s: float
     rest_s: float
     real_s: float
-
-
-def cpu_seconds(pid: int) -> float:
-    return time.clock_gettime((~pid << 3) | 2)  # as clock_getcpuclockid(3) makes it
 
 
 class Cluster:
@@ -249,7 +245,7 @@ class Cluster:
         if any(load.poll() is not None for load in self.loads.values()):
             raise NotMeasuredError("a client has ended")
         try:
-            netd_s, rest_s = (sum(cpu_seconds(pid) for pid, is_netd in self.is_netd.items() if is_netd == wanted)
+            netd_s, rest_s = (sum(process_cpu_s(pid) for pid, is_netd in self.is_netd.items() if is_netd == wanted)
                               for wanted in (True, False))
         except OSError:
             raise NotMeasuredError("a process of a node has ended") from None
