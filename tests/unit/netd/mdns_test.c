@@ -165,11 +165,12 @@ static void close_at_once(uv_stream_t *listener, int status)
     uv_close((uv_handle_t *)tcp, (uv_close_cb)free);
 }
 
-static unsigned listen_closing(void)
+/* Port 0 is one of the kernel's choice. */
+static unsigned listen_closing(unsigned port)
 {
     struct sockaddr_in at;
     int len = sizeof at;
-    ASSERT(uv_ip4_addr("127.0.0.1", 0, &at) == 0);
+    ASSERT(uv_ip4_addr("127.0.0.1", (int)port, &at) == 0);
     ASSERT(uv_tcp_init(&cluster.loop, &liar.closing) == 0);
     ASSERT(uv_tcp_bind(&liar.closing, (struct sockaddr *)&at, 0) == 0);
     ASSERT(uv_listen((uv_stream_t *)&liar.closing, 8, close_at_once) == 0);
@@ -241,7 +242,7 @@ START_TEST(false_addresses_are_tried_and_left)
     liar_init();
     unsigned silent = free_port(&liar.silent);
     ASSERT(listen(liar.silent, 100) == 0);
-    unsigned closing = listen_closing();
+    unsigned closing = listen_closing(0);
     start(0, 10);
     start(2, 12);
     test_run_until(&cluster, test_all_alive);
@@ -286,6 +287,45 @@ START_TEST(a_hint_stays_one_after_a_broken_handshake)
     test_run_until(&cluster, test_all_alive);
     ck_assert(span_equal(info_of(0, 1).found, span_str("mdns")));
     close(broken);
+    close(liar.fd);
+}
+END_TEST
+
+/* One pass over the addresses makes two connections to the liar: with TLS, and without. */
+static bool third_pass_has_begun(struct test_cluster *unused)
+{
+    (void)unused;
+    return liar.connections > 4;
+}
+
+static bool one_is_gone(struct test_cluster *unused)
+{
+    (void)unused;
+    return cluster.nodes[0].gones[1] > 0;
+}
+
+/* Anybody can announce an address, so its refusal says nothing about the node. */
+START_TEST(a_refused_hint_makes_no_node_gone)
+{
+    char more[300];
+    int fd;
+    const unsigned refusing = free_port(&fd);
+    snprintf(more, sizeof more, "cluster: {name: 'mdns test %d'}\nnetwork: {mdns: true}\n",
+             getpid());
+    liar_init();
+    test_node_start(&cluster, 0, 10, more);
+    test_node_start(&cluster, 1, 11, more);
+    test_run_until(&cluster, test_all_alive);
+    test_node_stop(&cluster.nodes[1]);
+    listen_closing(cluster.ports[1]);
+    lie(66, refusing, false);
+    test_run_until(&cluster, third_pass_has_begun);
+    ck_assert(!cluster.nodes[0].alive[1]);
+    ck_assert_uint_eq(cluster.nodes[0].gones[1], 0);
+    /* The refusal of the address in network.peers does count. */
+    uv_close((uv_handle_t *)&liar.closing, NULL);
+    test_run_until(&cluster, one_is_gone);
+    close(fd);
     close(liar.fd);
 }
 END_TEST
@@ -340,6 +380,7 @@ int main(void)
     tcase_add_test(tcase, other_programs_get_answers);
     SLOW(tcase_add_test(tcase, false_addresses_are_tried_and_left));
     tcase_add_test(tcase, a_hint_stays_one_after_a_broken_handshake);
+    tcase_add_test(tcase, a_refused_hint_makes_no_node_gone);
     tcase_add_test(tcase, sessions_outlast_lies_and_noise);
     return run_case(tcase);
 }
