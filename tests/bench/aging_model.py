@@ -26,9 +26,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.bench import report
-from tests.bench.stores import STREAM_EVENTS, Commands, SierraDB, bench_load, other_build, own_cpu_seconds, settle
+from tests.bench.stores import STREAM_EVENTS, Commands, SierraDB, bench_load, other_build, settle
 from tests.bench.thresholds import Rounds, Thresholds
-from tests.support.node import process_rss
+from tests.support.node import process_cpu_s, process_rss
 
 MIB = 1 << 20
 YOUNG, OLD = 100_000_000, 1_000_000_000
@@ -209,7 +209,7 @@ def usage(store: SierraDB) -> Usage:
         for pid in bucket_pids(store)
     ]
     return Usage(
-        cpu_us=1e6 * sum(own_cpu_seconds(pid) for node in store.nodes for pid in node.children().values()),
+        cpu_us=1e6 * sum(process_cpu_s(pid) for node in store.nodes for pid in node.children().values()),
         reads=sum(int(each["syscr"]) for each in counts),
         disk_kib=sum(int(each["read_bytes"]) for each in counts) / 1024,
     )

@@ -18,7 +18,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from tests.support.node import Node, process_children, wait_for
+from tests.support.node import Node, process_children, process_cpu_s, wait_for
 from tests.upgrade import released
 
 PAYLOAD_BYTES = 256
@@ -135,19 +135,11 @@ def cpu_seconds(pid, children=True):
     try:
         with open(f"/proc/{pid}/stat", encoding="ascii", errors="replace") as file:
             fields = file.read().rpartition(")")[2].split()
-        own = own_cpu_seconds(pid)
+        own = process_cpu_s(pid)
     except OSError:
         return 0.0  # it has ended just now: its parent's figure has it
     ended = sum(map(int, fields[13:15])) / os.sysconf("SC_CLK_TCK") if children else 0
     return own + ended + sum(cpu_seconds(child, False) for child in process_children(pid))
-
-
-def own_cpu_seconds(pid):
-    """Of one process with all its threads."""
-    clock = ctypes.c_int()
-    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
-        raise OSError(error, os.strerror(error))
-    return time.clock_gettime(clock.value)
 
 
 def logs(node, bucket=None):

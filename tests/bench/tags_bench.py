@@ -24,11 +24,11 @@ from typing import NamedTuple
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path[:0] = [ROOT, os.path.join(ROOT, "tests")]
 
-from tests.bench import report, stores  # noqa: E402
+from tests.bench import report  # noqa: E402
 from tests.bench.rivals import UmaDB  # noqa: E402
 from tests.bench.stores import READ_STREAMS, Commands, SierraDB, as_time, bench_load, cpu_seconds, settle  # noqa: E402
 from tests.bench.thresholds import Thresholds  # noqa: E402
-from tests.support.node import build_dir, first_port  # noqa: E402
+from tests.support.node import build_dir, first_port, process_cpu_s  # noqa: E402
 
 RIVAL_RATE_TIMES_MIN, RIVAL_CPU_TIMES_MAX = 2.0, 0.5
 OTHERS_MS_MORE_MAX, SEGMENTS_TIMES_MAX, RESTART_MS_MORE_MAX = 2.0, 1.2, 10.0
@@ -91,7 +91,7 @@ class Bench(Thresholds):
     def bucket_us(self, store: SierraDB, condition: str | None) -> float:
         """Returns the CPU time of a store's only bucket for each append."""
         work = partial(self.decide, store, Decision(condition), WRITERS)
-        return with_cpu(store.node.child(0), work, stores.own_cpu_seconds)["cpu_us"]
+        return with_cpu(store.node.child(0), work, process_cpu_s)["cpu_us"]
 
     def fill(self, store: SierraDB, events: int, tags: Callable[[int], str], payload: str = "x") -> None:
         """Only another key has events of the rare name, so that conditions on it hold."""
