@@ -37,8 +37,12 @@ class Cluster:
                 node.start(wait=False)
         self.wait_ok()
         if self.awaits_leaders:
-            for node in self.nodes:
-                waited(node)
+            self.wait_for_leaders()
+
+    def wait_for_leaders(self):
+        """Waits until the leaders are where they will stay, which a test needs if it asks who leads."""
+        for node in self.nodes:
+            waited(node)
 
     def report(self, index, check=True):
         """Returns `cluster status` at this node. Without check, the command may fail, and the report may be empty."""

@@ -142,6 +142,8 @@ def test_faults_a_bucket_stands_still_for_8_s(connect, own_store, node_count):
 
     with own_store(node_count) as store, ThreadPoolExecutor(1000) as threads:
         store.start()
+        if store.cluster:
+            store.cluster.wait_for_leaders()
         db, slow, sound, calls = connect(*store.urls(), timeout=30), streams_in(0, 400), streams_in(1, 400), []
         list(threads.map(timed, slow[:20] + sound[:20]))
         with stopped_bucket(store, 0):

@@ -215,29 +215,23 @@ def test_buckets_are_split_under_an_application(connect, nodes):
 @pytest.mark.parametrize("announced", ["right", "nowhere", "another store"])
 def test_appends_go_to_the_leader_only_at_its_true_address(connect, own_store, store, announced):
     """Nodes 1 and 2 announce their own address, a closed port, or the address of another store. With a wrong one, the
-    client must stay with the node in its URL, or node 0. `used` are the nodes that have got appends. (Scenario 11.)"""
+    client must stay with node 0, which its URL names. `used` are the nodes that have got appends. (Scenario 11.)"""
     with own_store(3) as own:
         stranger = store.nodes[0]
         for node in own.nodes[1:] if announced != "right" else []:
             port = stranger.port if announced == "another store" else node.ports.http + 10
             node.config["network.announced_address"] = f"{stranger.listen}:{port}"
         own.start()
-
-        def leaders_now():
-            return {leader["node"] for leader in own.admin("ELEADER")["leaders"]}
-
-        if leaders_now() == {0}:  # its address is true
-            own.nodes[0].stop()
-            own.start()
-        leaders = leaders_now()
-        listed = next(index for index in range(3) if leaders - {index, 0})
-        db, streams = connect(own.urls()[listed]), [f"routed-{number}" for number in range(40)]
+        own.cluster.wait_for_leaders()
+        leaders = {leader["node"] for leader in own.admin("ELEADER")["leaders"]}
+        assert leaders != {0}
+        db, streams = connect(own.urls()[0]), [f"routed-{number}" for number in range(40)]
         before = [node.total("append_seconds_count") for node in own.nodes]
         for stream in streams:
             db.append(NewEvent(stream, "E"))
         assert own.admin("EXISTS", *streams) == 40 and store.admin("EXISTS", *streams) == 0
         used = {index for index, node in enumerate(own.nodes) if node.total("append_seconds_count") > before[index]}
-        assert used & (leaders - {listed}) if announced == "right" else used <= {0, listed}
+        assert used >= leaders if announced == "right" else used == {0}
 
 
 @pytest.mark.parametrize("is_restored", [True, False])

@@ -34,6 +34,7 @@ def test_truncated_entries_stay_dead(start, next_port, tmp_path, goes_on):
     ports = Ports.take(next_port)
     with loopback_cluster(tmp_path, ports, 3, CONFIG | {"replication.election_timeout_ms": 3000}) as cluster:
         cluster.start()
+        cluster.wait_for_leaders()
         append(cluster.nodes[0], "order-17", "Placed")
         leader = leader_of(cluster)
         first, second = (node for node in cluster.nodes if node is not leader)
