@@ -7,7 +7,6 @@ and `$tag-`, `$ce-` and `$et-` those of a tag, a category (a stream's name up to
 subscriber with `WINDOW 1` gets one event, and no more because it never acknowledges."""
 
 import contextlib
-import ctypes
 import resource
 import threading
 import time
@@ -83,13 +82,7 @@ def append(client: Client, count: int, pipeline: int = PIPELINE) -> None:
 
 
 def cpu_us(node: Node) -> float:
-    """Returns the CPU time of the node's child processes in microseconds, finer than the kernel's ticks."""
-    total = 0.0
-    for pid in node.children().values():
-        clock = ctypes.c_int()
-        assert ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)) == 0
-        total += time.clock_gettime(clock.value) * 1e6
-    return total
+    return 1e6 * node.processor_s()
 
 
 def cpu_us_of(node: Node, work: Callable[[], object]) -> float:

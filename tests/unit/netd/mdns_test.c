@@ -27,15 +27,17 @@ struct liar {
 
 static struct test_cluster cluster;
 static struct liar liar;
-static char settings[160]; /* a cluster's name of its own: others may run on this machine */
+static char cluster_name[32]; /* The name is this process's own: others may run on this machine. */
+static char settings[160];
 
 static void setup(void)
 {
     test_cluster_init(&cluster, 3);
+    snprintf(cluster_name, sizeof cluster_name, "mdns test %d", getpid());
     snprintf(settings, sizeof settings,
-             "cluster: {name: 'mdns test %d'}\nnode: {count: 3}\n"
+             "cluster: {name: '%s'}\nnode: {count: 3}\n"
              "network: {peers: '', mdns: true}\n",
-             getpid());
+             cluster_name);
 }
 
 static void teardown(void)
@@ -132,9 +134,8 @@ START_TEST(names_come_first_and_hints_help)
     close(fd);
     snprintf(peers, sizeof peers, "127.0.0.1:%u,127.0.0.1:%u,127.0.0.1:%u", cluster.ports[0], empty,
              cluster.ports[2]);
-    snprintf(more, sizeof more,
-             "cluster: {name: 'mdns test %d'}\nnetwork: {peers: '%s', mdns: true}\n", getpid(),
-             peers);
+    snprintf(more, sizeof more, "cluster: {name: '%s'}\nnetwork: {peers: '%s', mdns: true}\n",
+             cluster_name, peers);
     for (uint32_t i = 0; i < 3; i++)
         test_node_start(&cluster, i, 10 + i, more);
     test_run_until(&cluster, test_all_alive);
@@ -181,11 +182,9 @@ static unsigned listen_closing(unsigned port)
 static void liar_init(void)
 {
     const char *step;
-    char name[64];
-    snprintf(name, sizeof name, "mdns test %d", getpid());
     liar = (struct liar){.fd = mdns_open(false, &step),
                          .interface = {.index = if_nametoindex("lo"), .v4 = true},
-                         .self = {.cluster_id = uuid_of_cluster(span_str(name)),
+                         .self = {.cluster_id = uuid_of_cluster(span_str(cluster_name)),
                                   .cluster_name = span_str("x"),
                                   .node = 1,
                                   .node_count = 3}};
@@ -310,8 +309,7 @@ START_TEST(a_refused_hint_makes_no_node_gone)
     char more[300];
     int fd;
     const unsigned refusing = free_port(&fd);
-    snprintf(more, sizeof more, "cluster: {name: 'mdns test %d'}\nnetwork: {mdns: true}\n",
-             getpid());
+    snprintf(more, sizeof more, "cluster: {name: '%s'}\nnetwork: {mdns: true}\n", cluster_name);
     liar_init();
     test_node_start(&cluster, 0, 10, more);
     test_node_start(&cluster, 1, 11, more);
