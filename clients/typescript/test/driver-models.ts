@@ -26,7 +26,8 @@ export async function runModel(db: sierradb.Client, request: Json, options: Json
     case "model_define":
       return define(db, request.args, options);
     case "model_run":
-      return definitions.get(handle)?.(ask).start({ signal: options.signal });
+      await Promise.all([definitions.get(handle)?.(ask).start({ signal: options.signal }), ask("started")]);
+      return;
     case "model_wait_for":
       return model.waitFor(position, options).catch((error) => {
         if (error instanceof sierradb.ModelTimeoutError && error.status) return statusOf(error.status);

@@ -43,7 +43,9 @@ class Model:
         return psycopg.connect(self.address)
 
     def run(self, ask, stop):
-        self.with_handlers(ask).start(stop=stop).result()
+        ended = self.with_handlers(ask).start(stop=stop)
+        ask("started")
+        ended.result()
 
     def with_handlers(self, ask):
         return self.define(**{role: functools.partial(self.handle, ask, role) for role in self.roles})
@@ -84,7 +86,12 @@ class AsyncModel(Model):
 
     def run(self, ask, stop):
         async def serve():
-            await self.with_handlers(ask).start(stop=stop)
+            # The task doesn't show when it has made its first connection, but its instance does.
+            model = self.with_handlers(ask)
+            instance = model._definition.instance(stop)
+            instance.started.add_done_callback(lambda _: ask("started"))
+            model._definition.instance = lambda _: instance
+            await model.start(stop=stop)
 
         self.result(serve())
 

@@ -66,7 +66,7 @@ class Instance:
     """`calls` has each call of a handler. `ended` gets the model's end, or its error."""
 
     def __init__(self, model: "Model", script: Script) -> None:
-        self._script, self.calls, self.ended = script, [], Future()
+        self._script, self.calls, self.ended, self._has_started = script, [], Future(), False
         self._model, self._driver, self._held = model, model.db.driver, queue.SimpleQueue()
         self._id = model.db.begin("model_run", [model.handle], {})
         threading.Thread(target=self._serve, daemon=True).start()
@@ -74,6 +74,10 @@ class Instance:
     def applied(self) -> list[str]:
         """Returns the payload of each call of `apply`, whether that was committed or not."""
         return [call.item.text for call in self.calls if call.handler == "apply"]
+
+    def wait_until_started(self) -> None:
+        """Before this returns, a fault of the database may end the instance. Afterwards, none may."""
+        wait_for("the instance has started", lambda: self.check() or self._has_started)
 
     def is_held(self) -> bool:
         return not self._held.empty()
@@ -108,6 +112,10 @@ class Instance:
     def _serve(self) -> None:
         while "call" in (line := self._driver.inboxes[self._id].get()):
             handler, item = [*line["args"], None][:2]
+            if handler == "started":
+                self._has_started = True
+                self._answer(line["call"], [])
+                continue
             self.calls.append(call := Call(handler, item, self._model.steps_of(handler, item)))
             if (steps := self._script(call)) is None:
                 self._held.put((line["call"], call.steps))

@@ -88,6 +88,8 @@ def test_instances_are_killed_again_and_again(define, sql, spawn, drivers, store
         for kill in range(KILLS):
             users.wait_for_more()
             if is_pg:
+                for instance in instances:
+                    instance.wait_until_started()
                 sql.proxy.faults.extend(["commit", "answer"] * 2)
                 wait_for("the connections break", lambda: not sql.proxy.faults, every=0.05)
                 terminated += sql.terminate_sessions()
@@ -108,6 +110,8 @@ def test_instances_are_killed_again_and_again(define, sql, spawn, drivers, store
             models[victim] = define(sql, spawn())
             instances[victim] = models[victim].start()
         users.wait_for_more()
+    for instance in instances:
+        instance.wait_until_started()
     events = len(models[0].assert_exact(name))
     print(f"{events} rows, {KILLS} kills, {terminated} terminated connections, {users.waits} calls of wait_for")
 

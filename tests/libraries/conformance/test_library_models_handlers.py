@@ -264,6 +264,37 @@ def test_the_row_is_the_only_state(define, sql, connect, lossy, writer, name):
 
 
 @slow
+@pytest.mark.parametrize("fault", ["refused", "terminated"])
+def test_a_start_loses_its_connection(define, pg, writer, name, fault):
+    """The connection is refused, or terminated while the start reads the model's row. The start either fails, so that
+    its owner can repeat it, or connects again. It never leaves an instance that does nothing. (Scenario M1.)"""
+    import psycopg
+
+    model = define(pg)
+    instance, language = model.start(), model.db.driver.name
+    model.wait_for(add(writer, f"{name}-a", 0))
+    instance.stop()
+    if fault == "refused":
+        pg.proxy.is_refusing = True
+        instance = model.start()
+        wait_for("a connection is refused", lambda: pg.proxy.refused_at)
+    else:
+        with psycopg.connect(pg.server.url()) as locker:
+            locker.execute(f"LOCK {pg.user}.sierradb_models")
+            instance = model.start()
+            pg.wait_until_blocked()
+            pg.terminate_sessions()
+    must_fail = language == "java" or (fault == "refused" and language != "typescript")
+    assert not must_fail or instance.ended.exception(DEADLINE_S)
+    pg.proxy.is_refusing = False
+    if must_fail:
+        instance = model.start()
+    add(writer, f"{name}-a", 1)
+    assert model.assert_exact(name) == ["0", "1"]
+    instance.wait_until_started()
+
+
+@slow
 def test_a_model_outlasts_an_outage_of_its_database(define, pg, writer, name, goal):
     """The pauses grow to their limit. (Scenario M1.)"""
     model, tries = define(pg), pg.proxy.refused_at

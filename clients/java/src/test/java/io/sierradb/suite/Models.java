@@ -125,6 +125,7 @@ final class Models {
     }
     model.start();
     suite.aborted().thenRunAsync(model::close, task -> new Thread(task).start()); // it waits
+    suite.ask(List.of("started"));
     try {
       model.ended().get();
     } catch (ExecutionException e) {
