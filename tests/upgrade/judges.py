@@ -4,8 +4,8 @@ Each case takes the release's files from the git history, and replaces only the 
 tests/libraries/build has built. The server is today's too. The benchmarks are left out, because they use internals, and
 so are the tests that kill nodes for minutes, which make the same calls as the others.
 
-Where a library differs on purpose, DIFFERENCES edits the one statement of the old test that would fail. The rest of
-that test still judges. A difference that users can notice belongs in the changelog too."""
+Where a library differs on purpose, or an old test is wrong, DIFFERENCES edits the one statement that would fail. The
+rest of that test still judges. A difference that users can notice belongs in the changelog too."""
 
 import contextlib
 import io
@@ -40,6 +40,7 @@ class Difference(NamedTuple):
 
 
 SNAPSHOTS_ARE_A_CACHE = "A state that a snapshot can't hold is logged, and no longer fails its command."
+OBJECTS_ARE_COMPRESSED = "The archive's objects are compressed, so a search of their raw bytes can miss a payload."
 DIFFERENCES = [
     Difference("0.5.0 0.6.0", "test_library_commits.py",
                'sorted(snapshot.meta) == VECTORS["snapshot"]["metadata"]',
@@ -66,6 +67,14 @@ DIFFERENCES = [
                'library.args[0].name in ("blocking", "java")',
                'library.args[0].name != "typescript"',
                "asyncio no longer pipelines concurrent calls, among which a locked stream held up the others."),
+    Difference("0.5.0 0.6.0", "test_library.py",
+               "from support import marks",
+               "from support import archive, marks",
+               OBJECTS_ARE_COMPRESSED),
+    Difference("0.5.0 0.6.0", "test_library.py",
+               "all(marks.on_disk(folder) == {9} for folder in folders)",
+               "archive.marks_in(tmp_path) == {9} and all(marks.on_disk(node.dir) == {9} for node in store.nodes)",
+               OBJECTS_ARE_COMPRESSED),
 ]
 
 TAKEN = ["adapters", "clients", "common/err.def", "docs", "examples", "tests", ":!tests/upgrade", ":!tests/fuzz"]
