@@ -41,7 +41,7 @@ def cluster() -> list[Step]:
     run = f"tests/cluster/run {SEED_AND_PORT}"
     # The goals of these scenarios are a throughput, or compare the latency of two periods. Other steps would blur both.
     alone = ["catch-up", "grow", "subscribers"]
-    # These count elections and copies while large events fill the links. A process that waits for a CPU causes both.
+    # These count elections and copies while large events fill the links. Waiting for a CPU can cause both.
     alone += ["large-event", "large-transaction", "large-transaction-once"]
     others = " ".join(f"--without {name}" for name in alone)
     return [
