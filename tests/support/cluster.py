@@ -71,6 +71,11 @@ class Cluster:
     def leaders(self, index):
         return {bucket["bucket"]: bucket["leader"] for bucket in self.report(index)["buckets"]}
 
+    def leader_of(self, bucket):
+        """Returns the node that leads the bucket. None does during a handover, so this waits."""
+        return wait_for(f"bucket {bucket} has a leader",
+                        lambda: (index := self.leaders(0)[bucket]) is not None and self.nodes[index])
+
     def close(self):
         for node in self.nodes:
             node.kill()

@@ -74,12 +74,15 @@ def test_a_killed_leader_is_replaced_and_comes_back(cluster, goal):
     wait_for("another leader", replaced, every=0.02)
     os.unlink(cluster.slow)
     cluster.nodes[leader].wait_child_replaced(bucket, pid)
+    # The bucket has no leader during this handover, so it must be over before the next test reads a report.
+    wait_for("it leads again", lambda: all(cluster.leaders(i)[bucket] == leader for i in range(3)), every=0.1)
     cluster.wait_ok()
     replicas = {r["node"]: r for r in cluster.report(asked)["buckets"][bucket]["replicas"]}
-    assert replicas[leader]["role"] == "follower" and replicas[leader]["ready"]
+    assert replicas[leader]["role"] == "leader" and replicas[leader]["ready"]
     # The others are told of the end: they don't find out by the timeout of 2 s, heard of a tick at most 0.1 s before.
     ended = times(cluster.nodes[leader], "process.ended", "supervisor")[-1]
-    begun = max(time for node in cluster.nodes for time in times(node, "leader.begins", f"bucketd-{bucket}"))
+    others = [node for node in cluster.nodes if node is not cluster.nodes[leader]]
+    begun = max(time for node in others for time in times(node, "leader.begins", f"bucketd-{bucket}"))
     assert begun > ended
     goal("another replica leads", (begun - ended).total_seconds(), 1.7)
 

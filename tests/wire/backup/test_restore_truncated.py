@@ -18,11 +18,6 @@ def logs(node):
     return b"".join(Path(path).read_bytes() for path in node.segments()[0])
 
 
-def leader_of(cluster):
-    with cluster.nodes[0].client() as client:
-        return cluster.nodes[client.ok("ECLUSTER", "PARTITIONS")[0]["leader"]]
-
-
 def append(node, *words):
     with node.client() as client:
         wait_for("it is stored", lambda: not isinstance(client.cmd("EAPPEND", *words), Error), every=0.05)
@@ -36,7 +31,7 @@ def test_truncated_entries_stay_dead(start, next_port, tmp_path, goes_on):
         cluster.start()
         cluster.wait_for_leaders()
         append(cluster.nodes[0], "order-17", "Placed")
-        leader = leader_of(cluster)
+        leader = cluster.leader_of(0)
         first, second = (node for node in cluster.nodes if node is not leader)
         with leader.client() as client:
             for pid in (pid for node in (first, second) for pid in (node.pid, *node.children().values())):

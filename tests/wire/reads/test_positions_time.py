@@ -153,7 +153,7 @@ def test_an_effect_follows_its_cause_after_a_quiet_leader_restarts(make: Make) -
 
         for _ in range(5):
             cluster.wait_ok()
-            leader = cluster.nodes[cluster.leaders(0)[0]]
+            leader = cluster.leader_of(0)
             began = time.monotonic()
             wait_for("the near bound is used up", is_promised_far)
             leader.kill_child(0)
