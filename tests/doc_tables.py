@@ -260,7 +260,10 @@ class Snippet:
 
 
 def snippets(document):
-    text = read(document)
+    return snippets_in(document, read(document))
+
+
+def snippets_in(document, text):
     return [Snippet(document, text, match) for match in FENCE.finditer(text) if match[1] not in ("", "text")]
 
 

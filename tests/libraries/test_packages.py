@@ -19,13 +19,14 @@ import pytest
 import tidy
 from sierradb import Client, NewEvent, Personal
 from sierradb.testing import temporary_node
+from support.guides import guides
 from support.node import ROOT, Node, build_dir, wait_for
 from support.page import OWN_NODES, Page
 from support.timing import RUN_DEADLINE_S
 
 PROGRAMS = Path(build_dir(), "supervisor")
 REFERENCE = "docs/reference/libraries.md"
-GUIDES = [document for document in doc_tables.DOCUMENTS if any(one.is_tab for one in doc_tables.snippets(document))]
+GUIDES = [guide for guide in guides() if any(one.is_tab for one in guide.snippets())]
 TSC = "npx tsc --strict --module node16 --target es2022 "
 PNPM = "pnpm@12.31.0"
 CLASSPATH = "mvn -B -q compile org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
@@ -131,15 +132,15 @@ def java_runner(dependencies, tmp_path_factory):
     return ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{folder}/target/dependency/*", "{}"]
 
 
-@pytest.mark.parametrize("document", GUIDES)
+@pytest.mark.parametrize("guide", GUIDES, ids=lambda guide: guide.name)
 @pytest.mark.parametrize("language", ["ts", "java"])
-def test_the_tabs_of_a_guide(language, document, tmp_path, request):
+def test_the_tabs_of_a_guide(language, guide, tmp_path, request):
     """tests/wire/test_documents.py runs Python's tabs, which must print the same."""
     runner = request.getfixturevalue(f"{language}_runner")
-    page, snippets = Page(tmp_path), doc_tables.snippets(document)
+    page, snippets = Page(tmp_path), guide.snippets()
     tabs = [one for one in snippets if one.is_tab]
     assert [one.language for one in tabs] == ["python", "ts", "java"] * (len(tabs) // 3)
-    node = Node(tmp_path / "data", page.ports, wait=None if OWN_NODES in doc_tables.read(document) else True)
+    node = Node(tmp_path / "data", page.ports, wait=None if OWN_NODES in guide.text else True)
     try:
         for snippet in snippets:
             if snippet.language == "sh" and not snippet.why_not:

@@ -51,6 +51,7 @@ RELEASES = [
     Release("0.4.0", "fa94b0fbdc92186dfd9820f72cf4fefb56af7fe6"),
     Release("0.5.0", "a746e0ef54ac756769346691a73c397ed3252b0c"),
     Release("0.6.0", "916460df9a58b3ebd721283f5514486a67668fcb"),
+    Release("0.7.0", "b8e3ffa1fefb9a335c7bc9fff106801c88579453"),
 ]
 FIRST, NEWEST = RELEASES[0], RELEASES[-1]
 BY_VERSION = {release.version: release for release in RELEASES}

@@ -6,6 +6,8 @@ import argparse
 import functools
 import os
 import random
+import subprocess
+import sys
 from collections.abc import Callable, Iterator
 
 import access
@@ -34,6 +36,7 @@ import transactions
 import workers
 import zones
 from released import BY_VERSION, FIRST, NEWEST, RELEASES, UNRELEASED, Release
+from support import guides
 from support.node import build_dir, first_port
 from support.report import Result
 from support.shard import shard
@@ -155,6 +158,13 @@ def cases(part: str, options: argparse.Namespace, result: Result) -> Iterator[Ca
                 yield case(f"{release.version}/mixed-{name}", release, mixed.run, name, release, options.seed)
 
 
+def record_application(source: str, build: str, folder: str) -> None:
+    """The conformance suite has the application, and runs it on the Python library in `source`."""
+    variables = {"PYTHONPATH": f"{source}/clients/python:{os.environ['PYTHONPATH']}", "SIERRADB_BUILD": build}
+    program = os.path.join(HERE, "../libraries/conformance/recorded.py")
+    subprocess.run([sys.executable, program, folder], env=os.environ | variables, check=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(prog="tests/upgrade/run", description=__doc__)
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"only these: {', '.join(ALL_PARTS)}")
@@ -175,10 +185,9 @@ def main() -> None:
     if options.record:
         folder = os.path.join(HERE, options.record)
         os.makedirs(folder, exist_ok=True)
-        interface.write(options.source, options.build, options.port, folder)
         make_directories.make(options.build, options.port, folder)
-        programs.record(options.source, options.build, options.port, folder)
-        compiled.record(options.source, options.build, options.port, folder)
+        guides.record(options.source, folder)
+        record_application(options.source, options.build, folder)
         library_versions.record(options.source, folder)
         return
     if not options.quick:

@@ -74,14 +74,23 @@ def test_a_killed_leader_is_replaced_and_comes_back(cluster, goal):
     wait_for("another leader", replaced, every=0.02)
     os.unlink(cluster.slow)
     cluster.nodes[leader].wait_child_replaced(bucket, pid)
+    cluster.wait_ok()
+    # The replica returns as a follower. A slow machine may miss that state, but not the handover that ends it.
+    others = [node for node in cluster.nodes if node is not cluster.nodes[leader]]
+
+    def is_handed_back():
+        ended = times(cluster.nodes[leader], "process.ended", "supervisor")[-1]
+        return any(time > ended for node in others
+                   for time in times(node, f"leader.transfer to={leader}", f"bucketd-{bucket}"))
+    replicas = {r["node"]: r for r in cluster.report(asked)["buckets"][bucket]["replicas"]}
+    assert (replicas[leader]["role"] == "follower" and replicas[leader]["ready"]) or is_handed_back()
     # The bucket has no leader during this handover, so it must be over before the next test reads a report.
     wait_for("it leads again", lambda: all(cluster.leaders(i)[bucket] == leader for i in range(3)), every=0.1)
     cluster.wait_ok()
     replicas = {r["node"]: r for r in cluster.report(asked)["buckets"][bucket]["replicas"]}
-    assert replicas[leader]["role"] == "leader" and replicas[leader]["ready"]
+    assert replicas[leader]["role"] == "leader" and replicas[leader]["ready"] and is_handed_back()
     # The others are told of the end: they don't find out by the timeout of 2 s, heard of a tick at most 0.1 s before.
     ended = times(cluster.nodes[leader], "process.ended", "supervisor")[-1]
-    others = [node for node in cluster.nodes if node is not cluster.nodes[leader]]
     begun = max(time for node in others for time in times(node, "leader.begins", f"bucketd-{bucket}"))
     assert begun > ended
     goal("another replica leads", (begun - ended).total_seconds(), 1.7)

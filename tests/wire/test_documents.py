@@ -11,6 +11,7 @@ import pytest
 
 import doc_tables
 from support.groups import Group
+from support.guides import guides
 from support.node import Node, wait_for
 from support.page import OWN_NODES, RUNNERS, Page
 
@@ -21,8 +22,8 @@ def test_every_snippet_has_a_runner():
             assert snippet.why_not or snippet.language in (*RUNNERS, "console"), snippet.place
 
 
-def needs_postgresql(document):
-    return any("psycopg" in snippet.body for snippet in doc_tables.snippets(document))
+def needs_postgresql(guide):
+    return any("psycopg" in snippet.body for snippet in guide.snippets())
 
 
 def is_slow(document):
@@ -30,18 +31,18 @@ def is_slow(document):
     return document.rpartition("/")[2] not in ("README.md", "commands.md", "tags.md")
 
 
-@pytest.mark.parametrize("document", [
-    pytest.param(document, marks=[pytest.mark.slow] if is_slow(document) else [])
-    for document in doc_tables.DOCUMENTS if any(not snippet.why_not for snippet in doc_tables.snippets(document))])
-def test_snippets(document, tmp_path, request):
+@pytest.mark.parametrize("guide", [
+    pytest.param(guide, id=guide.name, marks=[pytest.mark.slow] if is_slow(guide.name) else [])
+    for guide in guides() if any(not snippet.why_not for snippet in guide.snippets())])
+def test_snippets(guide, tmp_path, request):
     page = Page(tmp_path)
-    if needs_postgresql(document):
+    if needs_postgresql(guide):
         page.use_postgresql(request.getfixturevalue("postgresql"))
-    own_nodes = OWN_NODES in doc_tables.read(document)
+    own_nodes = OWN_NODES in guide.text
     node = Node(tmp_path / "data", page.ports, {"http.address": f"127.0.0.1:{page.http_port}"},
                 wait=None if own_nodes else True)
     try:
-        for snippet in doc_tables.snippets(document):
+        for snippet in guide.snippets():
             why_not = snippet.why_not or page.lacks_library(snippet.language)
             if why_not:
                 print(f"{snippet.place}: not run: {why_not}")
