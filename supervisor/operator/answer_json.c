@@ -216,7 +216,7 @@ static json_t *nodes_json(struct span list)
     while (rec_next_report_node(&list, &n) == ERR_OK) {
         json_t *node = json_pack(
             "{s:I, s:o, s:o, s:o, s:b, s:b, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, "
-            "s:I, s:o, s:o, s:b}",
+            "s:I, s:o, s:o}",
             "node", (json_int_t)n.node, "name", lossy_json(n.name), "address",
             lossy_json(n.address), "version", lossy_json(n.version), "self", n.self, "alive",
             n.alive, "health", n.boot != 0 ? view_health_name(n.health) : "unknown", "boot",
@@ -225,7 +225,7 @@ static json_t *nodes_json(struct span list)
             (json_int_t)n.rtt_us, "buckets", (json_int_t)n.replicas, "leads", (json_int_t)n.leads,
             "load", (json_int_t)n.load, "bytes_in", (json_int_t)n.bytes_in, "bytes_out",
             (json_int_t)n.bytes_out, "items_dropped", (json_int_t)n.items_dropped, "found",
-            lossy_json(n.found), "refusal", lossy_json(n.refusal), "plain", n.plain != 0);
+            lossy_json(n.found), "refusal", lossy_json(n.refusal));
         ASSERT(node != NULL);
         json_object_set_new(
             node, "clock_skew_ms",
