@@ -5,6 +5,9 @@
 
 /* The check is strict: it rejects overlong forms, surrogates, and code points above U+10FFFF. */
 bool text_is_utf8(struct span text);
+/* Checks a text file, or whole lines of one. Returns NULL if they are UTF-8, and otherwise the rest
+ * of an error that begins with their name. Zero bytes fail too, because UTF-16 has them. */
+const char *text_check_encoding(struct span text);
 /* Returns the length in bytes of the control character at `at` (U+0000 to U+001F, or U+007F to
  * U+009F), or 0 if there is none. `at` must be before `end`. */
 unsigned utf8_control_len(const uint8_t *at, const uint8_t *end);
