@@ -9,7 +9,7 @@
 
 #include "common/assert.h"
 #include "common/lines.h"
-#include "proto/node_version.h"
+#include "proto/messages.h"
 #include "supervisor/node/datadir.h"
 
 /* Twice as many hexadecimal digits. */
@@ -18,7 +18,6 @@
 
 static enum err use_file(struct config *config, const char *path, const struct log *log,
                          struct buf *error);
-static bool may_have_older_node(struct span nodes);
 static enum err make_file(const char *dir, const char *name, unsigned bytes, struct buf *error);
 static void tell_who_is_served(const struct config *config, const struct log *log);
 
@@ -71,26 +70,9 @@ enum err password_prepare_secret(struct config *config, bool make, struct buf *e
 
 void password_pack_notes(const struct config *config, struct span nodes, struct buf *out)
 {
+    (void)nodes;
     for (struct span rest = buf_span(&config->secrets.notes); rest.len > 0;)
         rec_pack_report_problem(out, &(struct rec_report_problem){.text = lines_take(&rest)});
-    if (!config->secrets.was_comment_secret || !may_have_older_node(nodes))
-        return;
-    const char *text =
-        "cluster.secret_file has a comment, which versions up to 0.6.0 accept as the secret from "
-        "anybody: upgrade all nodes. If that comment is all that their files share, give it as "
-        "cluster.old_secret until all have the same secret";
-    rec_pack_report_problem(out, &(struct rec_report_problem){.text = span_str(text)});
-}
-
-/* A node that has never been heard has no version, and may be refused for its secret. */
-static bool may_have_older_node(struct span nodes)
-{
-    struct rec_report_node node;
-    while (rec_next_report_node(&nodes, &node) == ERR_OK) {
-        if (node.removed == 0 && node_is_older(&node, "0.7"))
-            return true;
-    }
-    return false;
 }
 
 static enum err make_file(const char *dir, const char *name, unsigned bytes, struct buf *error)
