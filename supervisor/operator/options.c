@@ -11,7 +11,6 @@
 #include "common/censor.h"
 #include "common/config_keys.h"
 #include "common/event_tags.h"
-#include "supervisor/node/meta.h"
 #include "supervisor/operator/commands.h"
 #include "supervisor/operator/paths.h"
 
@@ -289,7 +288,6 @@ static enum err load(const struct options *options, bool find, struct config *re
         err = config_set(ret_config, "dir", INSTALLED_DIR, "found", &error);
     if (err == ERR_OK && !check_config_paths(ret_config))
         return ERR_CONFIG;
-    ret_config->secrets.takes_comment = meta_is_of_older_version(ret_config->dir);
     if (err == ERR_OK)
         err = config_finish(ret_config, &error);
     if (err != ERR_OK)
