@@ -29,8 +29,6 @@ const screens = {
   find,
   transaction
 };
-// Earlier addresses of screens, which may be in bookmarks.
-const ALIASES = new Map([["now", "overview"], ["figures", "metrics"]]);
 const names = Object.keys(screens).filter(name => !screens[name].unlisted);
 const $ = id => document.getElementById(id);
 let name, argument, close, line, turns = 0;
@@ -38,7 +36,7 @@ let name, argument, close, line, turns = 0;
 function route() {
   const [wanted, ...rest] = location.hash.slice(1).split("/");
   const before = name;
-  name = Object.hasOwn(screens, wanted) ? wanted : ALIASES.get(wanted) ?? "overview";
+  name = Object.hasOwn(screens, wanted) ? wanted : "overview";
   argument = decoded(rest.join("/"));
   document.title = `${screens[name].title} · SierraDB`;
   show(document.querySelector("nav"),

@@ -20,7 +20,7 @@ export const title = "Find";
 export const unlisted = true;
 const STREAMS = 12, NAMES = 12, TEXT_BYTES_MAX = 255;
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
-const NO_TAG = /^(INVALIDARG|TRYAGAIN node \d+ runs)/;
+const NO_TAG = /^INVALIDARG/;
 const PERIODS = {
   "": "At any time",
   "1h": "In the last hour",
@@ -131,8 +131,7 @@ function look(place, how, wanted) {
   const tagged =
     text ? eventList(narrowing({...wanted, tag: [text, wanted.tag].filter(Boolean).join(",")}), draw) : null;
   const searches = [events.search, tagged?.search, byName, kinds].filter(Boolean);
-  // The node refuses a text that can't be a tag, and any tag while some node's version lacks tags. No event has that
-  // tag then, so the refusal isn't shown as an error.
+  // The node refuses a text that can't be a tag. No event has that tag, so the refusal isn't shown as an error.
   const counted = () => searches.filter(search => search !== tagged?.search || !NO_TAG.test(search.error));
   const more = () => {
     rows += 4 * STREAMS;

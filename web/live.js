@@ -1,9 +1,8 @@
 // The newest events, and then those that come. The node sends only those of the streams, types and tags that are
-// asked for; the page looks for the text in them. They are in the global order, if the node has one and the user may
-// read it.
+// asked for; the page looks for the text in them. They are in the global order, if the user may read it.
 
 import {brief, eventRow, words} from "./events.js";
-import {ask, follow, glob, pairs, run, sierradb} from "./node.js";
+import {follow, glob, pairs, run, sierradb} from "./node.js";
 import {clockSeconds, count, decoded, make, show, some, typedTags, visible} from "./parts.js";
 import {Find, OrderedScan, progress} from "./search.js";
 
@@ -55,10 +54,8 @@ function like(wanted) {
 
 // --- one subscription ---
 
-// The position after the newest event, as a BigInt. null: the user may not read $all, or positions are off. Asking for
-// one would then raise the data format.
+// The position after the newest event, as a BigInt. null: the user may not read $all.
 async function endOfAll() {
-  if (!(await ask("/api/positions")).on) return null;
   try {
     let page;
     do page = pairs(await run("ESCAN", "$all", "+", "-", "COUNT", 1, "FIELDS", 1, "position"));

@@ -1,18 +1,16 @@
 // Shows the events of many streams in their global order, newest first, within the console's Streams screen.
 //
 // The key is `$all`, or `$ce-CATEGORY`, `$et-TYPE` or `$tag-TAG`. A stream's category is its name up to the first - or
-// :. The order comes from positions, which a store that was upgraded from an old release may not have turned on yet.
+// :.
 //
-// A position is an event's place in that order. `eventList` with an OrderedScan reads pages of the key from its first
-// `go` on. `make("p.dim", ...)` builds an element with that tag and class, and `show` replaces an element's children.
+// `eventList` with an OrderedScan reads pages of the key from its first `go` on. `make("p.dim", ...)` builds an element
+// with that tag and class, and `show` replaces an element's children.
 
 import {eventList} from "./names.js";
-import {ask} from "./node.js";
 import {make, show, visible} from "./parts.js";
 import {OrderedScan, progress} from "./search.js";
 
 const CATEGORIES_MAX = 8;
-const OFF = "This store has no global order yet. The command EPOSITION turns it on.";
 const KINDS = {
   ce: "of this category",
   et: "of this type",
@@ -39,9 +37,6 @@ export function readOrdered(place, key) {
   place.replaceChildren(make("header", make("a.back", {href: "#streams"}, "All streams"), make("h2", visible(key)),
                           make("p.dim", `The events ${which}, newest first`)),
     how, list.element);
-  // A read would turn positions on, after which an upgraded store can't be downgraded. So this asks first.
-  ask("/api/positions")
-    .then(({on}) => (on ? list.go() : show(how, make("p.empty", OFF))),
-      error => show(how, make("p.wrong", {role: "alert"}, error.message)));
+  list.go();
   return () => list.search.close();
 }

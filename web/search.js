@@ -9,9 +9,8 @@ import {ask, buckets, glob, isStuck, pairs, run} from "./node.js";
 import {make, visible} from "./parts.js";
 
 const AGAIN_MS = 1000;
-// Matches the errors after which asking again wouldn't help. `run` words a lack of permission as "This user ...", and
-// "node N runs" says that a node's version is too old.
-const FINAL = /^(This user|INVALIDARG|ERR|READERR|TRYAGAIN node \d+ runs)/;
+// Matches the errors after which asking again wouldn't help. `run` words a lack of permission as "This user ...".
+const FINAL = /^(This user|INVALIDARG|ERR|READERR)/;
 // A cursor has a place for each bucket (shard), so the server refuses it once the buckets have been split.
 const OUTDATED = /^INVALIDARG .*the cursor of the last reply/;
 

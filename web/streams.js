@@ -80,9 +80,8 @@ export async function exactly(stream) {
 function begin(command = "ESTREAMS") {
   const found = (names = new Map()), match = typed ? ["MATCH", anyCase(namesLike(typed))] : [];
   const take = page => page.forEach(row => found.has(row.stream) || found.set(row.stream, row));
-  // Where ESTREAMS is refused, by an older node or for a user's rights, SCAN still tells the names.
-  const changed = () =>
-    (command === "ESTREAMS" && /^(This user|TRYAGAIN node)/.test(search.error) ? begin("SCAN") : draw());
+  // SCAN still tells the names to a user who may not run ESTREAMS.
+  const changed = () => (command === "ESTREAMS" && /^This user/.test(search.error) ? begin("SCAN") : draw());
   search?.close();
   search = new Search([command, ...match, "COUNT", command === "SCAN" && typed ? LOOKS_MAX : NAMES], take, changed);
   rows = 0;

@@ -65,8 +65,6 @@ static enum MHD_Result get_state(struct webd *webd, struct MHD_Connection *conne
 static enum MHD_Result answer_state(struct webd *webd, struct MHD_Connection *connection,
                                     enum sight sight, bool of_past);
 static bool ask_sight(struct resp_client *netd, enum sight *ret_sight);
-static enum MHD_Result get_positions(struct webd *webd, struct MHD_Connection *connection,
-                                     const struct login *login);
 static enum MHD_Result get_follow(struct webd *webd, struct MHD_Connection *connection,
                                   const struct login *login);
 static enum MHD_Result get_text(struct webd *webd, struct MHD_Connection *connection,
@@ -224,8 +222,6 @@ static enum MHD_Result get(struct webd *webd, struct MHD_Connection *connection,
         return answer_error(connection, MHD_HTTP_UNAUTHORIZED, "log in first");
     if (strcmp(url, "/api/watch") == 0 || strcmp(url, "/api/figures") == 0)
         return get_state(webd, connection, &login, strcmp(url, "/api/figures") == 0);
-    if (strcmp(url, "/api/positions") == 0)
-        return get_positions(webd, connection, &login);
     if (strcmp(url, "/api/follow") == 0)
         return get_follow(webd, connection, &login);
     if (strcmp(url, "/api/text") == 0)
@@ -284,22 +280,6 @@ static enum MHD_Result answer_state(struct webd *webd, struct MHD_Connection *co
     return figures != NULL ? answer_json(connection, MHD_HTTP_OK, figures, NULL)
                            : answer_error(connection, MHD_HTTP_BAD_REQUEST,
                                           "expected a period: hour, day or week");
-}
-
-/* Whether they are on. HELLO tells every user, but /api/run doesn't take that command. */
-static enum MHD_Result get_positions(struct webd *webd, struct MHD_Connection *connection,
-                                     const struct login *login)
-{
-    enum MHD_Result result;
-    bool on;
-    struct resp_client *netd = dial(webd, connection, login, &result);
-    if (netd == NULL)
-        return result;
-    result = netd_ask_positions(netd, &on)
-                 ? answer_json(connection, MHD_HTTP_OK, json_pack("{s:b}", "on", on), NULL)
-                 : answer_error(connection, MHD_HTTP_SERVICE_UNAVAILABLE, "netd doesn't answer");
-    netd_close(netd);
-    return result;
 }
 
 /* ?run=["ESUB", "order-17", "FROM", "0"] */

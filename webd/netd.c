@@ -134,17 +134,6 @@ char *netd_event_text(struct resp_client *netd, const char *event_id, const char
     return (char *)text.ptr;
 }
 
-bool netd_ask_positions(struct resp_client *netd, bool *ret_on)
-{
-    struct span hello;
-    struct resp_item value;
-    if (!client_ask(netd, (struct span[]){span_str("HELLO")}, 1, &hello) ||
-        client_error_of(hello).len > 0)
-        return false;
-    *ret_on = client_field_of(hello, "positions", &value) && span_equal(value.text, span_str("on"));
-    return true;
-}
-
 bool netd_is_info(const json_t *command)
 {
     return strcasecmp(json_string_value(json_array_get(command, 0)), "INFO") == 0;

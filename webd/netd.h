@@ -29,8 +29,6 @@ bool netd_receive(struct resp_client *netd, struct span *ret_reply);
  * or, if *ret_error isn't empty, no answer. */
 char *netd_event_text(struct resp_client *netd, const char *event_id, const char *field,
                       size_t *ret_len, char ret_error[static 256]);
-/* Whether positions are on, without turning them on. False: no answer. */
-bool netd_ask_positions(struct resp_client *netd, bool *ret_on);
 /* An array of up to 64 texts. */
 bool netd_is_command(const json_t *json);
 /* Its reply is one text with a line for each consumer group, and is needed whole. */

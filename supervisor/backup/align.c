@@ -91,8 +91,7 @@ static const char *ask_position(const struct options *options, uint64_t *ret_pos
     struct connection connection;
     if (!connection_open(options, &connection))
         return "the node takes no connection";
-    const char *why_not = connection.has_positions ? read_position(&connection.client, ret_position)
-                                                   : "positions are off";
+    const char *why_not = read_position(&connection.client, ret_position);
     connection_close(&connection);
     return why_not;
 }

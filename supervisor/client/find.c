@@ -47,10 +47,10 @@ int find_run(const struct options *options)
     if (status != EXIT_SUCCESS)
         return status;
     const bool is_narrowed = search.word_count > 0 || pattern != NULL;
-    if (text != NULL && !search.json)
+    if (text != NULL && !search.json) {
         tell_of_stream(&search, text);
-    if (text != NULL && !search.json && search.connection.knows_tags)
         tell_of_tag(&search, text);
+    }
     bool done = (text == NULL || is_narrowed || find_id(&search, text)) &&
                 (search.rows >= search.rows_max || find_events(&search, text, pattern));
     if (done && search.rows == 0 && !search.json)
@@ -152,8 +152,7 @@ static bool find_events(struct search *search, const char *text, const char *pat
         search_add(search, "MATCH", pattern);
     snprintf(count, sizeof count, "%lu", min_u64(search->rows_max, FIND_COUNT_MAX));
     search_add(search, "COUNT", count);
-    const struct connection *node = &search->connection;
-    search_add_fields(search, fields, node->knows_due ? FIELDS : node->knows_tags ? DUE : TAGS);
+    search_add_fields(search, fields, FIELDS);
     return search_run(search, "EFIND", print, search);
 }
 

@@ -215,8 +215,7 @@ static void add_reason(struct show *show, const char *id)
                                  span_str("1"),        span_str(GROUP_PARKED)};
     struct span values[SEARCH_VALUES_MAX];
     struct span reply;
-    if (!target->search.connection.knows_commands || !group_target_ask(target, words, 8, &reply) ||
-        group_reply_next(&reply).parts == 0)
+    if (!group_target_ask(target, words, 8, &reply) || group_reply_next(&reply).parts == 0)
         return;
     search_take_row(&reply, values);
     if (values[REASON].len == 0)

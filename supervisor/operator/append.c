@@ -257,25 +257,17 @@ static bool add_deletion(struct append *append, const struct event_line *event)
      * for its reply where that is likely, so that they keep their global order. */
     const bool may_be_left_out =
         placeholders->left_out > 0 || !placeholders_at_end(placeholders, partition);
-    const struct batch_entry entry = {append->line, &placeholder, .is_deletion = true};
-    return append_batch_add(batch, &entry) && (!may_be_left_out || append_batch_send(batch));
+    return append_batch_add(batch, append->line, &placeholder) &&
+           (!may_be_left_out || append_batch_send(batch));
 }
 
 static bool add_event(struct append *append, const struct event_line *event)
 {
-    struct batch_entry entry = {.number = append->line, .event = event};
     struct event_line named;
-    if (!event->has_only_fields)
-        return append_batch_add(&append->batch, &entry);
-    enum event_fields kind = event_fields_read(event, &named);
-    if (kind == FIELDS_NAMED && named.tags.len > 0 && !append->batch.connection.knows_tags)
-        kind = FIELDS_REFUSED;
+    const enum event_fields kind =
+        event->has_only_fields ? event_fields_read(event, &named) : FIELDS_OWN;
     append->untyped += kind == FIELDS_REFUSED;
-    if (kind == FIELDS_NAMED) {
-        entry.event = &named;
-        entry.old_form = event->id.len > 0 ? event : NULL;
-    }
-    return append_batch_add(&append->batch, &entry);
+    return append_batch_add(&append->batch, append->line, kind == FIELDS_NAMED ? &named : event);
 }
 
 /* Returns false if standard output fails. Nobody must take that for a reason to import again. */
@@ -314,12 +306,6 @@ static bool warn(const struct append *append)
                    "the type $entry and no tags. Beside event_name, an import takes "
                    "payload, metadata, timestamp in milliseconds, and tags\n",
                    append->untyped, append->untyped == 1 ? "" : "s");
-    if (batch->old_lines > 0)
-        buf_printf(&text,
-                   "sierradb: warning: %lu line%s with the field event_name stored earlier with "
-                   "the type $entry and no tags. To find them by type and tag, import into an "
-                   "empty store\n",
-                   batch->old_lines, batch->old_lines == 1 ? "" : "s");
     if (is_file)
         buf_printf(&text, "sierradb: the argument names a stream, and no file is read: write "
                           "`sierradb append < FILE`\n");

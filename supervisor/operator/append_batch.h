@@ -7,10 +7,6 @@
  * to be none, or the connection is lost, the next pipeline sends the rest again. Each event has an
  * id, so it is stored once.
  *
- * An older node knows no chains. A pipeline then has at most one line for each partition. Nor does
- * it know EXPECTED_VERSION new, and `empty` also matches a deleted stream. So a line of version 0
- * is first sent as a *probe*, with an impossible version, whose refusal names the stream's.
- *
  * A deferred signal (interrupt.h) fails the first line of the next pipeline. The pipeline in flight
  * gets its replies, unless the node falls silent. */
 #pragma once
@@ -27,32 +23,19 @@ enum line_outcome {
     LINE_UNKNOWN,
     LINE_OF_DELETION, /* The line is kept or left out, and counts as no event. */
     LINE_PENDING,     /* The line wasn't sent, or is to be sent again. */
-    LINE_EXISTS,      /* The line's id is taken, perhaps by its old form. */
 };
 
 /* A packed EAPPEND without its head and EXPECTED_VERSION, so that further arguments can follow. */
 struct packed_command {
     size_t at, len; /* the command's range in the batch's `commands` */
-    uint32_t count; /* the number of its arguments; 0: there is no command */
-};
-
-/* A line as the caller adds it. */
-struct batch_entry {
-    uint64_t number;
-    const struct event_line *event;
-    const struct event_line *old_form; /* see batch_line; may be NULL */
-    bool is_deletion;                  /* The event is a placeholder (placeholders.h). */
+    uint32_t count; /* the number of its arguments */
 };
 
 struct batch_line {
     uint64_t number;
     struct packed_command command;
-    /* Older versions stored all fields as they came. This command finds such an event. */
-    struct packed_command old_form;
     uint64_t version; /* the one that the event must have, or EVENT_NOT_GIVEN */
-    uint32_t partition;
-    bool is_deletion;
-    bool is_probed;     /* A probe has found that the stream has never had an event. */
+    bool is_deletion;   /* The event is a placeholder (placeholders.h). */
     bool may_be_stored; /* A copy was sent, and nobody has said what became of it. */
     enum line_outcome outcome;
 };
@@ -65,11 +48,8 @@ struct append_batch {
     unsigned window; /* the most lines of the next pipeline */
     struct buf commands, pipeline;
     uint64_t pipelines;
-    bool lacks_chains;
-    bool lacks_new;     /* The node doesn't know EXPECTED_VERSION new, nor chains. */
     uint64_t stored;    /* the events of all batches before this one */
     uint64_t stored_to; /* the last line of them */
-    uint64_t old_lines; /* the lines that an older version has stored in their old form */
     struct buf error;   /* the error of the first line that has failed; empty: none has */
     uint64_t error_line;
 };
@@ -79,7 +59,7 @@ bool append_batch_open(struct append_batch *batch, const struct options *options
 void append_batch_close(struct append_batch *batch);
 
 /* Adds a line, and sends the batch if that is full. Returns as append_batch_send does. */
-bool append_batch_add(struct append_batch *batch, const struct batch_entry *entry);
+bool append_batch_add(struct append_batch *batch, uint64_t number, const struct event_line *event);
 /* Sends all lines and empties the batch. False: a line has failed, or the node is gone. The batch
  * then stays as it is, for the report. */
 bool append_batch_send(struct append_batch *batch);

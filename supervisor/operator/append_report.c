@@ -103,9 +103,9 @@ static void list_lines(const struct append_batch *batch, enum line_outcome outco
  * of three outcomes. */
 static enum line_outcome shown_outcome(const struct batch_line *line)
 {
-    if (line->outcome != LINE_PENDING && line->outcome != LINE_EXISTS)
+    if (line->outcome != LINE_PENDING)
         return line->outcome;
-    return line->may_be_stored || line->outcome == LINE_EXISTS ? LINE_UNKNOWN : LINE_REFUSED;
+    return line->may_be_stored ? LINE_UNKNOWN : LINE_REFUSED;
 }
 
 /* Skipped lines at the batch's end count as not sent. */

@@ -17,7 +17,6 @@ struct summary {
     uint64_t scrubbed_ms; /* the earliest; UINT64_MAX: no node leads a bucket */
     uint64_t recovery, recovery_ms;
     uint64_t state; /* the worst */
-    bool are_positions_off;
     json_t *errors, *unshipped;
 };
 
@@ -57,7 +56,6 @@ static void add_node(struct summary *summary, const struct rec_gossip_note *note
 {
     const struct rec_archive_checks checks = archive_checks_of(note->checks);
     summary->lag_ms = max_u64(summary->lag_ms, note->lag_ms);
-    summary->are_positions_off |= note->are_positions_off;
     summary->upload_ms = max_u64(summary->upload_ms, note->upload_ms);
     if (note->buckets.len > 0)
         summary->scrubbed_ms = min_u64(summary->scrubbed_ms, checks.scrubbed_ms);
@@ -80,10 +78,6 @@ static json_t *end(struct summary *summary)
     const bool has_cut = summary->position != 0 && summary->position != UINT64_MAX;
     if (divergence != NULL)
         json_array_append_new(summary->errors, json_string(divergence));
-    if (summary->are_positions_off)
-        json_array_append_new(summary->errors,
-                              json_string("positions are off, so it gets no consistent cut: "
-                                          "`sierradb run EPOSITION` turns them on"));
     json_t *json =
         json_pack("{s:o, s:I, s:b, s:b, s:o, s:o}", "position",
                   has_cut ? json_sprintf("%" PRIu64, summary->position) : json_null(), "lag_ms",

@@ -19,7 +19,7 @@ static void print_unshipped(const json_t *buckets, unsigned columns, struct buf 
     if (list.len > 0)
         text_print(out, columns,
                    "note: archive: no node ships bucket%s %.*s. A bucket needs a leader with "
-                   "archive.url, of version 0.4.0 or newer",
+                   "archive.url",
                    json_array_size(buckets) > 1 ? "s" : "", (int)list.len, (char *)list.ptr);
     buf_release(&list);
 }

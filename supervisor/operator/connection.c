@@ -22,12 +22,10 @@
 
 static bool find_node(struct connection *connection);
 static bool connect_within(struct connection *connection, unsigned ms_max);
-static bool knows_options(struct connection *connection);
 static uint64_t now_ms(void);
 static enum err log_in(struct connection *connection, struct buf *why);
 static enum err log_in_here(struct connection *connection, unsigned ms_max, struct buf *why);
 static void take_hello(struct connection *connection, struct span hello);
-static struct span value_of(struct span hello, const char *name);
 
 bool connection_open(const struct options *options, struct connection *ret_connection)
 {
@@ -35,11 +33,10 @@ bool connection_open(const struct options *options, struct connection *ret_conne
         (struct connection){.client.fd = -1, .options = options, .step_ms_max = STEP_MS_MAX};
     if (options_get(options, "connect") != NULL) {
         if (remote_find_password(options, &ret_connection->config) &&
-            connect_within(ret_connection, 0) && knows_options(ret_connection))
+            connect_within(ret_connection, 0))
             return true;
     } else if (options_load_config(options, &ret_connection->config) == ERR_OK &&
-               find_node(ret_connection) && connect_within(ret_connection, OPEN_MS_MAX) &&
-               knows_options(ret_connection)) {
+               find_node(ret_connection) && connect_within(ret_connection, OPEN_MS_MAX)) {
         return true;
     }
     config_release(&ret_connection->config);
@@ -65,18 +62,11 @@ bool connection_inquire(struct connection *connection, bool of_cluster, struct m
     struct span reply;
     struct resp_item item;
     resp_client_limit(&connection->client, connection->step_ms_max);
-    const bool is_answered = client_ask(&connection->client, words, 2, &reply) &&
-                             resp_item_next(&reply, &item) == ERR_OK;
+    const bool is_answered = client_ask(&connection->client, words, 2, &reply);
     resp_client_limit(&connection->client, 0);
-    static const char unknown[] = "unknown command";
-    const bool is_error = is_answered && item.type == '-';
-    const bool is_old = is_error && memmem(item.text.ptr, item.text.len, unknown, strlen(unknown));
-    connection->is_denied =
-        is_old || (is_error && memmem(item.text.ptr, item.text.len, "NOPERM", strlen("NOPERM")));
-    if (!is_answered)
+    connection->is_denied = is_answered && client_error_is(reply, "NOPERM");
+    if (!is_answered || resp_item_next(&reply, &item) != ERR_OK)
         *ret_refusal = span_str("the node didn't answer: see its log");
-    else if (is_old)
-        *ret_refusal = span_str("this node is of an older version: run the command on its machine");
     else if (item.type == '-')
         *ret_refusal = item.text;
     else if (msg_unpack(&item.text, ret_answer) != ERR_OK)
@@ -157,16 +147,6 @@ static bool connect_within(struct connection *connection, unsigned ms_max)
     return err == ERR_OK;
 }
 
-/* False: a message went to stderr, and the client is closed. */
-static bool knows_options(struct connection *connection)
-{
-    if (connection->knows_tags || connection->options->tags.count == 0)
-        return true;
-    fprintf(stderr, "sierradb: --tag: this node is of an older version, which has no tags\n");
-    resp_client_close(&connection->client);
-    return false;
-}
-
 static uint64_t now_ms(void)
 {
     struct timespec now;
@@ -218,20 +198,7 @@ static enum err log_in_here(struct connection *connection, unsigned ms_max, stru
 
 static void take_hello(struct connection *connection, struct span hello)
 {
-    connection->partition_count = (uint32_t)resp_text_number(value_of(hello, "num_partitions"));
-    const struct span positions = value_of(hello, "positions");
-    connection->has_positions = span_equal(positions, span_str("on"));
-    connection->knows_tags = positions.len > 0; /* no release has only one of the two */
-    const struct span version = value_of(hello, "sierradb_version");
-    const bool is_0_3 = version.len >= 4 && memcmp(version.ptr, "0.3.", 4) == 0;
-    connection->knows_due = connection->knows_tags && !is_0_3;
-    const bool is_0_4 = version.len >= 4 && memcmp(version.ptr, "0.4.", 4) == 0;
-    connection->knows_commands = connection->knows_due && !is_0_4;
-}
-
-/* Empty where the node doesn't send this field. */
-static struct span value_of(struct span hello, const char *name)
-{
     struct resp_item value;
-    return client_field_of(hello, name, &value) ? value.text : span_str("");
+    if (client_field_of(hello, "num_partitions", &value))
+        connection->partition_count = (uint32_t)resp_text_number(value.text);
 }

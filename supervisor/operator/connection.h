@@ -15,10 +15,6 @@ struct connection {
     unsigned step_ms_max; /* for each step of a login, and for an inquiry */
     bool is_denied;       /* the last inquiry was refused for a lasting reason */
     uint32_t partition_count;
-    bool has_positions; /* they are on: reading them raises no data format */
-    bool knows_tags;    /* else it refuses them in FIELDS, too */
-    bool knows_due;     /* the same for the fields of scheduled events; it implies knows_tags */
-    bool knows_commands; /* the same for command_hash; it implies knows_due */
 };
 
 /* False: no node runs, or it takes no connection; a message went to stderr, and nothing is to be

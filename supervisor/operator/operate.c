@@ -77,9 +77,6 @@ int operate_reload(const struct options *options)
             break;
         (void)control_client_redial(client);
     }
-    if (!has_passed && span_equal(why, span_str("this node runs no such process")))
-        why = span_str("the running version is too old for this command: run --check-config, and "
-                       "then send it SIGUSR2, or restart it");
     if (!has_passed)
         fprintf(stderr, "sierradb: %.*s\n", (int)why.len, (const char *)why.ptr);
     const bool done = has_passed && wait_reloaded(client, answer.u.restart_reply.old_boot,

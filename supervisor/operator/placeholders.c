@@ -99,10 +99,9 @@ struct event_line placeholders_adapt(const struct placeholders *placeholders, ui
                                .timestamp_ms = line->timestamp_ms};
 }
 
-/* Older nodes refuse a placeholder as invalid. */
 bool placeholders_on_reply(struct placeholders *placeholders, struct span reply)
 {
-    static const char *const lasting[] = {"-WRONGVER ", "-INVALIDARG ", "-NOPERM ", "-EXISTS "};
+    static const char *const lasting[] = {"-WRONGVER ", "-NOPERM ", "-EXISTS "};
     if (reply.ptr[0] != '-') {
         placeholders_on_stored(placeholders, reply);
         placeholders->kept++;
@@ -130,7 +129,7 @@ void placeholders_print(const struct placeholders *placeholders, struct buf *out
                    "sierradb: %lu line%s of $deletions left out, and %s\n"
                    "sierradb: warning: so sequences may differ from the source's, and a reader "
                    "with an old checkpoint of a partition may skip events. To keep them, copy into "
-                   "an empty store of this version, with permission to write $deletions-*\n",
+                   "an empty store, with permission to write $deletions-*\n",
                    placeholders->left_out, placeholders->left_out == 1 ? "" : "s", advice);
 }
 

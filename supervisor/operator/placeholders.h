@@ -3,7 +3,7 @@
  * keep theirs, and checkpoints stay valid.
  *
  * A placeholder belongs directly after the line before it in its partition. Where the partition has
- * gone on without it, as in a copy that an older version has made, it is left out. Pure. */
+ * gone on without it, as in a copy by a user who may not write it, it is left out. Pure. */
 #pragma once
 
 #include "supervisor/operator/event_line.h"

@@ -200,7 +200,7 @@ static bool add_stream(struct selection *selection, const char *text)
     return true;
 }
 
-/* Adds a key such as $ce-order as a filter, which also works on partitions if positions are off. */
+/* Adds a key such as $ce-order as a filter, so that it also works on partitions. */
 static bool add_key(struct selection *selection, const char *text)
 {
     const struct options *options = selection->options;

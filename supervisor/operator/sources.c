@@ -23,7 +23,6 @@ static enum err ask_newest(struct source *source, struct resp_client *client, st
 static enum err ask_ends(struct sources *sources, struct resp_client *client, struct buf *why);
 static enum err watch_ends(struct sources *sources, struct resp_client *client, struct buf *why);
 static uint32_t add_map(const struct sources *sources, struct buf *command);
-static uint64_t start_of(const struct sources *sources, const struct source *source);
 
 void sources_init(struct sources *sources, const struct selection *selection, enum source_kind kind,
                   uint32_t partition_count)
@@ -246,7 +245,7 @@ static uint32_t add_map(const struct sources *sources, struct buf *command)
         if (source->next == sources->common_start && source->next > source->end)
             continue;
         start.len = 0;
-        buf_printf(&start, "%s=%lu", source->text, start_of(sources, source));
+        buf_printf(&start, "%s=%lu", source->text, source->next);
         resp_command_add(command, buf_span(&start));
         named++;
     }
@@ -259,17 +258,4 @@ static uint32_t add_map(const struct sources *sources, struct buf *command)
     }
     buf_release(&start);
     return 1 + named;
-}
-
-/* Returns a source's start for MAP, of which older nodes take one for each name of a stream. Where
- * two streams differ only in their partition keys, both begin at the earlier start, and
- * sources_move recognises the events that were printed already. */
-static uint64_t start_of(const struct sources *sources, const struct source *source)
-{
-    uint64_t start = source->next;
-    for (uint32_t i = 0; sources->kind == SOURCE_STREAM && i < sources->count; i++) {
-        if (span_equal(sources->list[i].stream, source->stream))
-            start = min_u64(start, sources->list[i].next);
-    }
-    return start;
 }

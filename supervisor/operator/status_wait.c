@@ -7,8 +7,7 @@
 
 #define TIMEOUT_DEFAULT    "5m"
 #define TIMEOUT_DIGITS_MAX 9U
-/* A preferred leader that takes longer is on probation (bucketd/core/raft/election.c), or the
- * present leader runs an older version. */
+/* A preferred leader that takes longer is on probation (bucketd/core/raft/election.c). */
 #define LINGER_MS_MAX 10000U
 
 static bool parse_duration(const char *text, uint64_t *ret_ms);

@@ -64,7 +64,6 @@ static enum err print_selection(struct tail *tail);
 static bool check_after(const struct tail *tail);
 static enum err print_sources(struct tail *tail, enum source_kind kind);
 static enum err print_all(struct tail *tail);
-static unsigned fields_count(const struct tail *tail);
 static enum err begin(struct tail *tail);
 static void tell_of_missing(const struct sources *sources);
 static enum err explain_names(struct tail *tail);
@@ -75,7 +74,7 @@ static enum err report(const struct tail *tail, enum err err, struct buf *why);
 static bool may_fall_back(const struct tail *tail);
 static enum err announce(struct tail *tail);
 static enum err follow(struct tail *tail);
-static enum err subscribe(struct tail *tail, bool asks_for_deletions);
+static enum err subscribe(struct tail *tail);
 static void wait_for_events(struct tail *tail);
 static void ask_version(struct tail *tail);
 static void take_version(struct tail *tail, struct span reply);
@@ -192,8 +191,7 @@ static bool parse_since(const char *since, struct start *ret_start)
     return true;
 }
 
-/* In the global order, if the node has one and the user may read it. Asking for positions where
- * they are off would raise the data format. */
+/* In the global order, if the user may read it. */
 static enum err print_selection(struct tail *tail)
 {
     const struct selection *selection = &tail->selection;
@@ -202,21 +200,15 @@ static enum err print_selection(struct tail *tail)
         return print_sources(tail, SOURCE_STREAM);
     if (!check_after(tail))
         return ERR_INVALID;
-    if (tail->connection.has_positions && !counts_in_partitions) {
+    if (!counts_in_partitions) {
         enum err err = print_sources(tail, SOURCE_ORDER);
         if (err != ERR_DENIED || !may_fall_back(tail))
             return err;
-    } else if (selection->needs_order) {
-        fprintf(stderr,
-                "sierradb: --after and --since need positions, which are off in this store. "
-                "`sierradb run EPOSITION` turns them on; older versions can't open its data "
-                "afterwards\n");
-        return ERR_INVALID;
     }
     return print_sources(tail, SOURCE_PARTITION);
 }
 
-/* The node would refuse the number after it, and an older one would print all history. */
+/* Refuses a time in place of a position. The node's own refusal would name the number after it. */
 static bool check_after(const struct tail *tail)
 {
     const uint64_t after = tail->start.count - 1;
@@ -269,14 +261,6 @@ static enum err print_all(struct tail *tail)
         tail->steps_done += err == ERR_OK;
     }
     return err;
-}
-
-/* A node may be upgraded while the connection is lost. */
-static unsigned fields_count(const struct tail *tail)
-{
-    if (tail->connection.knows_commands)
-        return FIELDS;
-    return tail->connection.knows_due ? COMMAND_HASH : tail->connection.knows_tags ? DUE : TAGS;
 }
 
 /* Finds where the sources end. The last events of a single one without gaps need no search. */
@@ -366,7 +350,7 @@ static enum err print_last(struct tail *tail)
     enum err err = ERR_OK;
     if (sources->kind != SOURCE_ORDER)
         err = newest_read(&tail->newest, &tail->connection.client, sources, tail->fields,
-                          fields_count(tail), print, tail, &why);
+                          FIELDS, print, tail, &why);
     else if (tail->newest.count > 0)
         sources_rewind(sources, sources->list, newest_first(&tail->newest));
     flush(tail);
@@ -378,14 +362,7 @@ static enum err print_last(struct tail *tail)
 
 static enum err report(const struct tail *tail, enum err err, struct buf *why)
 {
-    bool is_old =
-        why->len > 0 && (memmem(why->ptr, why->len, "unexpected string 'MATCH'", 25) != NULL ||
-                         memmem(why->ptr, why->len, "unexpected string 'EVENT'", 25) != NULL);
-    if (is_old)
-        fprintf(stderr,
-                "sierradb: this node is of an older version, which supports neither patterns nor "
-                "--event: upgrade it, or name the streams\n");
-    else if (err != ERR_OK && err != ERR_DOWN && !(err == ERR_DENIED && may_fall_back(tail)))
+    if (err != ERR_OK && err != ERR_DOWN && !(err == ERR_DENIED && may_fall_back(tail)))
         fprintf(stderr, "sierradb: %.*s\n", (int)why->len, (const char *)why->ptr);
     buf_release(why);
     return err;
@@ -416,8 +393,7 @@ static enum err follow(struct tail *tail)
 {
     struct resp_client *client = &tail->connection.client;
     struct span reply;
-    /* A node may be set to leave the deletion log out where there is no filter. */
-    enum err err = subscribe(tail, tail->selection.of_all && tail->selection.filter_words == 0);
+    enum err err = subscribe(tail);
     tail->asked = NULL;
     while (err == ERR_OK && (tail->follow || tail->sources.unfinished > 0)) {
         if (!resp_client_has_reply(client)) {
@@ -434,7 +410,7 @@ static enum err follow(struct tail *tail)
     return err;
 }
 
-static enum err subscribe(struct tail *tail, bool asks_for_deletions)
+static enum err subscribe(struct tail *tail)
 {
     const struct selection *selection = &tail->selection;
     struct resp_client *client = &tail->connection.client;
@@ -444,9 +420,11 @@ static enum err subscribe(struct tail *tail, bool asks_for_deletions)
     bool by_partition = tail->sources.kind == SOURCE_PARTITION;
     /* Positions name only the stream: where streams share a name, the filter is applied here. */
     unsigned filter_words = tail->sources.share_names ? 0 : selection->filter_words;
-    unsigned count = 5 + fields_count(tail) + filter_words;
+    /* A node may be set to leave the deletion log out where there is no filter. */
+    bool asks_for_deletions = selection->of_all && selection->filter_words == 0;
+    unsigned count = 5 + FIELDS + filter_words;
     snprintf(window, sizeof window, "%u", WINDOW);
-    snprintf(fields, sizeof fields, "%u", fields_count(tail));
+    snprintf(fields, sizeof fields, "%u", FIELDS);
     resp_command_add(&arguments, span_str(tail->sources.words->subscribe));
     if (by_partition)
         resp_command_add(&arguments, span_str("*"));
@@ -458,7 +436,7 @@ static enum err subscribe(struct tail *tail, bool asks_for_deletions)
     resp_command_add(&arguments, span_str(window));
     resp_command_add(&arguments, span_str("FIELDS"));
     resp_command_add(&arguments, span_str(fields));
-    for (unsigned i = 0; i < fields_count(tail); i++)
+    for (unsigned i = 0; i < FIELDS; i++)
         resp_command_add(&arguments, span_str(tail->fields[i]));
     if (filter_words > 0)
         buf_append_span(&arguments, buf_span(&selection->filter));
@@ -473,8 +451,6 @@ static enum err subscribe(struct tail *tail, bool asks_for_deletions)
     buf_release(&command);
     if (err == ERR_OK)
         err = resp_client_read(client, &reply);
-    if (err == ERR_OK && reply.ptr[0] == '-' && asks_for_deletions)
-        return subscribe(tail, false); /* older nodes have no filters */
     if (err == ERR_OK && reply.ptr[0] == '-')
         err = scan_reply_refusal(reply, &why);
     tail->has_subscribed |= err == ERR_OK;
@@ -527,7 +503,7 @@ static void take(struct tail *tail, struct span reply)
         if (source != NULL)
             sources_move(&tail->sources, source, push.next);
     }
-    if (!push_values(&push, values, fields_count(tail)))
+    if (!push_values(&push, values, FIELDS))
         return;
     take_event(tail, values);
     if (push.cursor % (WINDOW / 4) == 0)

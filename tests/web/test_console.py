@@ -106,14 +106,6 @@ def test_keys_alone(busy, open_page):
     page.wait_for_selector("dialog", state="detached")
 
 
-def test_earlier_addresses_of_screens(busy, open_page):
-    page = open_page(busy.url)
-    for address, shown in (("figures/week", "main.metrics a[aria-current]:text-is('Last week')"),
-                           ("now", "main.overview"), ("figures", "main.metrics")):
-        page.evaluate("hash => location.hash = hash", address)
-        page.wait_for_selector(shown)
-
-
 def test_same_from_a_shell(busy, open_page):
     page = open_page(busy.url)
     page.wait_for_selector("text=All is well.")

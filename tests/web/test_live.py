@@ -142,22 +142,18 @@ def test_in_the_global_order(start: Callable[..., Console], open_page: Callable[
     store(range(100, 140))
 
 
-def test_looking_does_not_turn_positions_on(start: Callable[..., Console], open_page: Callable[..., object]) -> None:
-    """`start_old` opens a store of version 0.2.0, which has no positions. Asking for one would raise its data format
-    for good, so the console must do without."""
+def test_a_store_whose_events_have_no_positions(start: Callable[..., Console],
+                                                open_page: Callable[..., object]) -> None:
+    """`start_old` opens a store of version 0.2.0. Its events come before the new ones in the global order."""
     node = start_old(start)
-    data_format = node.data_format()
     page = open_page(node.url)
+    go(page, "streams/$all")
+    page.wait_for_selector(".event")
     go(page, "live/cart-*?events=Paid")
     page.wait_for_selector("text=Waiting for events of cart-*")
     with node.client() as client:
         append(client)
         page.wait_for_selector("text=10 shown of 10 since")
-        page.wait_for_selector(r"text=/ \d+ others skipped\./")
-        go(page, "streams/$all")
-        page.wait_for_selector("text=no global order yet")
-        assert client.ok("HELLO", 3)[b"positions"] == b"off"
-    assert node.data_format() == data_format
 
 
 def test_events_of_one_stream(shop: Console, open_page: Callable[..., object]) -> None:
@@ -183,12 +179,12 @@ def test_what_is_typed_is_text(shop: Console, open_page: Callable[..., object]) 
 
 
 def test_why_the_node_refuses(shop: Console, open_page: Callable[..., object]) -> None:
-    """The page shows the refusal of a cluster with an older node, which is faked here, and of a bad pattern."""
+    """The page shows a refusal that passes, which is faked here, and that of a bad pattern."""
     page = open_page(shop.url)
-    answer = {"error": "TRYAGAIN node 2 runs 0.1.0: upgrade it first"}
+    answer = {"error": "TRYAGAIN no reply"}
     page.route("**/api/run", lambda route: route.fulfill(content_type="application/json", body=json.dumps(answer)))
     go(page, "live/cart-*")
-    page.wait_for_selector("text=Not yet: node 2 runs 0.1.0: upgrade it first. Trying again …")
+    page.wait_for_selector("text=Not yet: no reply. Trying again …")
     page.unroute("**/api/run")
     page.wait_for_selector("text=Not yet", state="detached")
     page.fill("[placeholder=Stream]", "x" * 300 + "*")

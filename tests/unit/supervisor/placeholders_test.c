@@ -1,7 +1,7 @@
 /* Tests which replies to a *placeholder* let `sierradb append` go on. A placeholder stands in for a
  * record of `$deletions`, the stream in which a partition logs its deletions, when events are
- * copied between stores, so that later events keep their sequence numbers in the partition. If an
- * older version refuses it for good, it is left out. Any other error stops the copy. */
+ * copied between stores, so that later events keep their sequence numbers in the partition. If the
+ * node refuses it for good, it is left out. Any other error stops the copy. */
 #include "supervisor/operator/placeholders.h"
 #include "tests/unit/run.h"
 
@@ -11,10 +11,8 @@ static const struct {
     uint64_t kept, left_out;
 } cases[] = {
     {"%2\r\n+partition_id\r\n:3\r\n+partition_sequence\r\n:7\r\n", true, 1, 0},
-    /* an older node, and an older leader */
-    {"-INVALIDARG names that begin with $ are reserved: events are appended to streams\r\n", true,
-     0, 1},
-    {"-INVALIDARG only deletions write to $deletions: choose another name\r\n", true, 0, 1},
+    {"-NOPERM this user has no permissions to access the key\r\n", true, 0, 1},
+    {"-WRONGVER current stream version is 4\r\n", true, 0, 1},
     {"-TIMEOUT outcome unknown\r\n", false, 0, 0},
     {"-CLUSTERDOWN partition unavailable\r\n", false, 0, 0},
 };

@@ -91,8 +91,8 @@ def test_a_copy_is_a_store_like_any_other(pair, start):
 
 
 @pytest.mark.slow
-def test_a_second_run_over_an_older_copy_adds_nothing(pair):
-    """The first run plays a version that left the deletion log out. Placeholders would now get the wrong sequences."""
+def test_a_second_run_over_a_copy_without_placeholders_adds_nothing(pair):
+    """The first run leaves the deletion log out. Placeholders would now get the wrong sequences."""
     source, copy = pair
     with source.client() as client:
         client.ok("XADD", "sensor-1", "*", "a", "b")
@@ -141,15 +141,3 @@ def test_fields_that_xadd_refuses_stay_and_are_told(node, client, name, further)
     fields = ["event_name", "Placed", *further]
     assert "1 line with event_name" in append(node, [{"fields": fields}], name).stderr
     assert client.ok("XRANGE", name, "-", "+") == [[b"0-1", [field.encode() for field in fields]]]
-
-
-def test_a_second_run_over_an_older_import_adds_only_new_entries(node, client, name):
-    """The first run plays a version that stored such lines as plain entries, of the type `$entry`."""
-    fields = {"event_name": name, "tags": "a"}
-    lines = [{"id": f"1-{number}", "version": number, "fields": fields} for number in range(3)]
-    append(node, [line | {"name": "$entry"} for line in lines[:2]], name)
-    done = append(node, lines, name)
-    assert done.stdout == "3 events stored\n" and "2 lines with the field event_name stored earlier" in done.stderr
-    assert [line["name"] for line in json_lines(node, "tail", name, "-n", 9, "--no-follow")] == ["$entry"] * 2 + [name]
-    other = sierradb(node, "append", name, lines=[lines[0] | {"fields": {"event_name": "Other"}}])
-    assert other.returncode == 1 and "line 1: EXISTS" in other.stderr

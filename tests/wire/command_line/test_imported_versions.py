@@ -1,27 +1,17 @@
-"""Tests that `sierradb append` takes a line with a version only if its event has that version afterwards.
-
-The tests also run against a node of the last release that knows neither chains nor EXPECTED_VERSION new."""
+"""Tests that `sierradb append` takes a line with a version only if its event has that version afterwards."""
 
 import json
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from shared.old_builds import old_build
 from support import resp
 from support.command_line import sierradb
-from support.node import Node, Start, build_dir
-
-pytestmark = pytest.mark.slow
-CONFIG = {"deletion.streams": "*", "bucket.count": 1}
+from support.node import Node, Start
 
 
-@pytest.fixture(scope="module", params=["current", "0.6.0"])
-def node(request: pytest.FixtureRequest, start: Start) -> Iterator[Node]:
-    build = build_dir() if request.param == "current" else old_build(request.param)
-    with start(CONFIG, build=build) as made:
-        made.build = build_dir()  # of the command line
-        yield made
+@pytest.fixture(scope="module")
+def node(start: Start) -> Node:
+    return start({"deletion.streams": "*", "bucket.count": 1})
 
 
 def append(node: Node, stream: str, *lines: tuple[str, int]) -> dict[str, Any]:

@@ -8,7 +8,6 @@ import contextlib
 import json
 import signal
 import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -19,7 +18,7 @@ from support import ids, resp
 from support.cluster import Cluster
 from support.command_line import run_remote, sierradb
 from support.disks import Disk
-from support.node import ROOT, Node, Start, build_dir, wait_for
+from support.node import Node, Start, wait_for
 from support.timing import DEADLINE_S
 
 Line = dict[str, Any]
@@ -209,41 +208,6 @@ def test_a_killed_leader(make_cluster: Callable[..., Cluster], name: str, tmp_pa
             cluster.nodes[leader].kill()
             assert process.wait(DEADLINE_S) == 0
             assert stored_indexes(client, name) == all_indexes(len(lines))
-
-
-@pytest.fixture(scope="module")
-def old_build() -> str:
-    """The last release whose nodes know no chains."""
-    sys.path.insert(0, f"{ROOT}/tests/upgrade")
-    import released  # noqa: PLC0415 (It is found only by that path.)
-
-    release = released.BY_VERSION["0.6.0"]
-    if why := release.why_not():
-        pytest.skip(why)
-    return release.build()
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("is_cluster", [False, True])
-def test_older_nodes(start: Start, make_cluster: Callable[..., Cluster], old_build: str, name: str,
-                     is_cluster: bool) -> None:  # noqa: FBT001 (pytest passes it.)
-    """In the cluster, the import's own node is new, and only the leaders of some buckets are old."""
-    with contextlib.ExitStack() as stack:
-        if is_cluster:
-            cluster = stack.enter_context(make_cluster())
-            node = cluster.nodes[0]
-            cluster.nodes[1].build = cluster.nodes[2].build = old_build
-            cluster.start()
-        else:
-            node = start(build=old_build)
-            node.build = build_dir()  # of the command line
-        client = stack.enter_context(node.client())
-        for mistake in ("seconds", "version"):
-            lines = make_lines(name + mistake, 100)
-            told = failed_import(node, [*lines[:WRONG], lines[WRONG] | MISTAKES[mistake][0], *lines[WRONG + 1:]])
-            assert told["line"] == WRONG + 1
-            check_stop(client, name + mistake, len(lines), told)
-            finish(node, client, name + mistake, lines)
 
 
 def test_chains_on_the_wire(client: resp.Client, name: str) -> None:

@@ -1,7 +1,7 @@
 """Tests the filters of `sierradb tail`, as in `tail 'cart-*' --event Paid`: stream patterns and event types.
 
 The server applies the filters, so a filtered subscription also pushes its position. That lets `tail` resume after a
-lost connection without a gap. The last tests use a scripted server, for those pushes and for older nodes.
+lost connection without a gap. The last test uses a scripted server for those pushes.
 
 `operate` runs a command to its end, and `following` yields a function that reads a running one's next line. Killing
 netd, the node's process for clients, breaks the connection. EPSUB subscribes to partitions (32 by default), and EPSEQ
@@ -259,9 +259,11 @@ def server(next_port: Callable[[], int]) -> Iterator[Callable[..., tuple[Server,
 
 def test_it_goes_on_behind_what_was_passed_over(server: Callable[..., tuple[Server, list[str]]]) -> None:
     """When a filter lets nothing through, the server pushes its position, and `tail` resumes from there. Of the mock's
-    two partitions, 0 ends at sequence 9 and 1 is empty. The push then moves partition 1 to 70000."""
+    two partitions, 0 ends at sequence 9 and 1 is empty. The push then moves partition 1 to 70000. The user may not read
+    `$all`, and so subscribes to the partitions."""
     position = b">4\r\n$8\r\nposition\r\n$4\r\nsome\r\n:1\r\n:70000\r\n"
-    mock, address = server({b"HELLO": [[HELLO]], b"EPSEQ": [[b":9\r\n"], [b"_\r\n"]],
+    mock, address = server({b"HELLO": [[HELLO]], b"ESCAN": [[b"-NOPERM not $all\r\n"]],
+                            b"EPSEQ": [[b":9\r\n"], [b"_\r\n"]],
                             b"EPSUB": [[SUBSCRIBED, position, None], [b"-ERR enough\r\n"]]})
     done = subprocess.run([BINARY, "tail", *address, "cart-*"], env=ENV, capture_output=True, text=True,
                           timeout=DEADLINE_S, check=False)
@@ -270,28 +272,3 @@ def test_it_goes_on_behind_what_was_passed_over(server: Callable[..., tuple[Serv
     assert first[1:6] == [b"*", b"FROM", b"MAP", b"0=10", b"1=0"]
     assert second[1:6] == [b"*", b"FROM", b"MAP", b"0=10", b"1=70000"]
     assert second[-2:] == [b"MATCH", b"cart-*"]
-
-
-@pytest.mark.parametrize("args", [("cart-*",), ("cart-*", "-n", "3"), ("cart-1", "--event", "Paid")])
-def test_an_older_node(server: Callable[..., tuple[Server, list[str]]], args: tuple[str, ...]) -> None:
-    unknown = b"-INVALIDARG unexpected string '%s': expected FROM, WINDOW, FIELDS, each once, or end of input\r\n"
-    _, address = server({b"HELLO": [[HELLO]], b"EPSEQ": [[b":9\r\n"]], b"ESVER": [[b":9\r\n"]],
-                         b"EPSCAN": [[unknown % b"MATCH"]], b"EPSUB": [[unknown % b"MATCH"]],
-                         b"ESUB": [[unknown % b"EVENT"]]})
-    done = subprocess.run([BINARY, "tail", *address, *args], env=ENV, capture_output=True, text=True,
-                          timeout=DEADLINE_S, check=False)
-    assert (done.returncode, done.stdout) == (1, "")
-    assert done.stderr == ("sierradb: this node is of an older version, which supports neither patterns nor --event: "
-                           "upgrade it, or name the streams\n")
-
-
-def test_an_older_node_is_not_asked_for_tags(server: Callable[..., tuple[Server, list[str]]]) -> None:
-    """The mock's HELLO lacks the field `positions`, by which the command recognises a version with tags."""
-    mock, address = server({b"HELLO": [[HELLO]], b"ESVER": [[b":9\r\n"]], b"ESUB": [[b"-ERR enough\r\n"]],
-                            b"EFIND": [[b"-ERR enough\r\n"]]})
-    for command in ("tail", "cart-1"), ("find",):
-        for option, text in ((), "ERR enough"), (("--tag", "a"), "--tag: this node is of an older version"):
-            done = subprocess.run([BINARY, *command, *address, *option], env=ENV, capture_output=True, text=True,
-                                  timeout=DEADLINE_S, check=False)
-            assert done.returncode == 1 and done.stderr.startswith(f"sierradb: {text}")
-    assert not any(b"tags" in command for command in mock.commands)

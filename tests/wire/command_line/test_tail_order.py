@@ -1,8 +1,7 @@
 """Tests that `sierradb tail` prints events in the global order, starts at --after or --since, and exports that order.
 
 An event's position is its place in that order: the milliseconds at which it was stored * 10**6, plus a counter. Event N
-has the payload N, and `shop` has 1500 of them. `start_old` starts a store of version 0.2.0, in which positions are off
-until a command such as EPOSITION turns them on.
+has the payload N, and `shop` has 1500 of them. `start_old` starts a store of 0.2.0, whose events store no positions.
 
 `operate` runs a command to its end, and `following` yields a function that reads a running one's next line. Killing
 netd, the node's process for clients, breaks the connection. A store has 32 partitions, which are spread over buckets
@@ -127,18 +126,16 @@ def test_an_import_keeps_the_order(start: Callable[..., Node]) -> None:
 
 @pytest.mark.slow
 def test_an_upgraded_store(start: Callable[..., Node]) -> None:
-    """`tail` doesn't turn positions on. Once they are on, the older events come first."""
+    """The events that store no positions come first, and are all there under each ordered key."""
     node = start_old(start)
-    before, data_format = sorted(line["id"] for line in lines(node, *EXPORT)), node.data_format()
+    exported = lines(node, *EXPORT)
+    old, name = [line["id"] for line in exported], exported[0]["name"]
+    with node.client() as client:
+        ends = client.pipeline(("EPSEQ", number) for number in range(client.ok("HELLO", 3)[b"num_partitions"]))
+    assert len(set(old)) == len(old) == sum(end + 1 for end in ends if end is not None)
     assert len(lines(node, "*", "-n", "3")) == 3
-    for option in ("--after", "0"), ("--since", "1d"):
-        done = operate(node, "tail", "--all", *option, check=False)
-        assert (done.returncode, done.stdout) == (1, "")
-        assert "`sierradb run EPOSITION` turns them on" in done.stderr
-    assert node.data_format() == data_format
-    operate(node, "run", "EPOSITION")
-    old = [line["id"] for line in lines(node, *EXPORT)]
-    assert sorted(old) == before
+    assert [line["id"] for line in lines(node, "--all", "--after", "0")] == old
+    assert lines(node, f"$et-{name}", "--from", "start") == [line for line in exported if line["name"] == name]
     assert [line["id"] for line in lines(node, "*", "--from", "start")] == old
     with node.client() as client:
         append(client, range(20))

@@ -2,16 +2,15 @@
 
 The "ordered keys" are virtual streams in the global order: `$all`, `$ce-CATEGORY`, `$et-TYPE` and `$tag-TAG`. A
 position in that order is milliseconds * PER_MS plus a counter, so it is easily confused with a time such as MS.
-`{UUID}name` is a stream with an explicit partition key. `start_old` starts a store without positions. A category is a
-stream's name up to its first `-` or `:`. `tail` must not turn positions on in an old store, as that would raise its
-data format. The entry id `N-1` is version N."""
+`{UUID}name` is a stream with an explicit partition key. A category is a stream's name up to its first `-` or `:`.
+The entry id `N-1` is version N."""
 
 import json
 import shlex
 
 import pytest
 from support.command_line import json_lines, sierradb
-from support.ordered import PER_MS, id_of, start_old
+from support.ordered import PER_MS, id_of
 
 KEYED = "{0f5e9f2c-1111-4222-8333-444455556666}person-7"
 MS = 1_797_501_025_919
@@ -65,16 +64,6 @@ def test_tail_needs_permission_only_for_the_key(shop):
     done = sierradb(shop, "tail", "$ce-order", "--from", "start", "--no-follow", "--connect", f"127.0.0.1:{shop.port}",
                     "--user", "orders", env={"REDISCLI_AUTH": "secret"})
     assert [line.split()[1] for line in done.stdout.splitlines()] == ["order-17", "order:2"], done.stderr
-
-
-@pytest.mark.slow
-def test_tail_of_an_ordered_key_leaves_positions_off(start):
-    node = start_old(start)
-    before, everything = node.data_format(), json_lines(node, "tail", "--all", "--from", "start", "--no-follow")
-    name = everything[0]["name"]
-    assert sorted(streams(node, f"$et-{name}", "--from", "start")) == \
-        sorted(line["stream"] for line in everything if line["name"] == name)
-    assert node.data_format() == before
 
 
 @pytest.mark.parametrize(("args", "advice"), [
