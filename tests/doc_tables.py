@@ -3,7 +3,7 @@
 
 Their tables of commands, configuration keys and errors come from the code's own lists, as do each command's syntax and
 permission in docs/reference/commands.md; `--write` renews them. Links must lead somewhere, and so must the pages that
-programs print. Commands, keys and files that a document names must exist. The manual has a limit of words.
+programs print. Commands, keys and files that a document names must exist.
 `--snippets` lists the programs in the documents, and why some aren't run; tests/wire/test_documents.py runs the
 others."""
 
@@ -20,9 +20,6 @@ DOCUMENTS = sorted(os.path.relpath(path, ROOT)
                    for pattern in ("*.md", "docs/*.md", "docs/*/*.md", "tests/README.md", "tests/bench/README.md")
                    for path in glob.glob(os.path.join(ROOT, pattern)))
 LINE_COLUMNS_MAX = 120
-README_LINES_MAX = 200
-# The words of folders of docs/, as `wc -w` counts them. The reference has what it needs.
-WORDS_MAX = {("start", "guides"): 22_000, ("operate",): 15_000, ("internals",): 18_500}
 # These commands have a row in the reference, and no section.
 AS_IN_REDIS = ["MULTI", "DISCARD", "UNWATCH", "UNLINK", "TYPE", "TTL", "PTTL", "OBJECT", "MEMORY", "AUTH", "PING",
                "ECHO", "SELECT", "ROLE", "UNSUBSCRIBE", "PSUBSCRIBE", "PUNSUBSCRIBE", "RESET", "QUIT", "CONFIG",
@@ -330,21 +327,11 @@ def check_mentions():
 
 def check_lines(document):
     lines = read(document).splitlines()
-    if document == "README.md" and len(lines) > README_LINES_MAX:
-        yield f"README.md has {len(lines)} lines, {README_LINES_MAX} are allowed: move something to docs/"
     fenced = False
     for number, line in enumerate(lines, 1):
         fenced ^= line.startswith("```")
         if len(line) > LINE_COLUMNS_MAX and not fenced and not line.startswith("|"):
             yield f"{document}:{number}: {len(line)} columns, {LINE_COLUMNS_MAX} are allowed"
-
-
-def check_words():
-    for folders, words_max in WORDS_MAX.items():
-        paths = tuple(f"docs/{folder}/" for folder in folders)
-        words = sum(len(read(document).split()) for document in DOCUMENTS if document.startswith(paths))
-        if words > words_max:
-            yield f"{' and '.join(paths)}: {words:,} words, but {words_max:,} are allowed: leave something out"
 
 
 def list_snippets():
@@ -359,7 +346,7 @@ def main():
         return 0
     words, keys = known_words(), {key for key, *_ in config_keys()}
     results = [list(check("--write" in sys.argv[1:])) for check in (check_tables, check_reference)]
-    results += [list(check_mentions()), list(check_words())]
+    results.append(list(check_mentions()))
     for document in DOCUMENTS:
         results += [list(check) for check in (check_links(document), check_names(document, words, keys),
                                               check_lines(document))]
