@@ -99,8 +99,8 @@ def as_time(seconds):
 
 
 def other_build(text):
-    """What --before names: a build directory, or a released version, which is built if need be."""
-    return released.BY_VERSION[text].build(optimised=True) if text in released.BY_VERSION else text
+    """What --before names: a build directory, or the last release's version, which is built if need be."""
+    return released.build(optimised=True) if text == released.VERSION else text
 
 
 def probe(build, program, *words):

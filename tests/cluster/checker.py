@@ -115,6 +115,7 @@ class Checker:
         self.problems = []  # (kind, text), the first few of each kind
         self.groups, self.reads, self.subs, self.marks = {}, [], {}, []
         self.finals, self.rafts, self.logs = {}, {}, {}
+        self.earlier = set()  # ids of the events that the store had before the history
         self.done = {}      # partition -> ([time], [state proven by then])
         self.figures = {"events": 0, "ok": 0, "conflict": 0, "fail": 0, "unknown": 0, "reads": 0, "reads_failed": 0,
                         "retries": 0, "delivered": 0, "late_refusals": 0, "disconnects": 0, "stale_ms_max": 0.0,
@@ -188,6 +189,9 @@ class Checker:
     def _take_problem(self, line):
         self.problem(line["kind"], line["text"])
 
+    def _take_earlier(self, line):
+        self.earlier.update(line["ids"])
+
     def _take_mark(self, line):
         self.marks.append(line)
 
@@ -239,6 +243,8 @@ class Checker:
 
     def _check_transaction(self, p, log, start, end):
         events = log.events[start:end]
+        if all(event[1] in self.earlier for event in events):
+            return
         names = [split_name(event[2]) for event in events]
         group = self.groups.get(names[0][0]) if names[0] else None
         if group is None:

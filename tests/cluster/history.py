@@ -21,6 +21,7 @@ in the end. Times are CLOCK_MONOTONIC nanoseconds of the one machine (network na
   disconnect  conn, since, t: a connection that was asked for at `since` ended at t, and its client hadn't closed it
   problem kind, text: what a client saw to be wrong at once
   mark    what: "healed": from t on no fault is at work, and within bound_s an append works in every partition
+  earlier ids: events that the store had before the history began
   final   replica, p, log: [sequence, id, name, stream, key, version, transaction id, crc or null] each
   raft    replica, bucket, entries: [index, term, chain] each, those that live
 """

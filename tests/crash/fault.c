@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 static atomic_long calls;
@@ -52,6 +53,10 @@ static bool is_file(int fd)
 WRAP(ssize_t, write, (int fd, const void *from, size_t len), (fd, from, len), is_file(fd), true)
 WRAP(ssize_t, pwrite64, (int fd, const void *from, size_t len, off_t offset),
      (fd, from, len, offset), true, true)
+WRAP(ssize_t, pwritev64v2, (int fd, const struct iovec *parts, int count, off_t offset, int flags),
+     (fd, parts, count, offset, flags), true, true)
+WRAP(int, fallocate64, (int fd, int mode, off_t offset, off_t len), (fd, mode, offset, len), true,
+     true)
 WRAP(int, ftruncate64, (int fd, off_t size), (fd, size), true, false)
 WRAP(int, fsync, (int fd), (fd), true, false)
 WRAP(int, fdatasync, (int fd), (fd), true, false)

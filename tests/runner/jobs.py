@@ -19,7 +19,7 @@ SEED = "--seed {seed}"
 SEED_AND_PORT = SEED + " --port {port}"
 # These steps start before the others, in this order. They or those that need them would otherwise end the run alone.
 FIRST = ["install", "build", "libraries-node", "adapter-node", "wire", "libraries-cluster", "adapter-cluster",
-         "libraries-judges", "cluster-1", "cluster-2", "upgrade", "libraries-together"]
+         "cluster-1", "cluster-2", "upgrade", "libraries-together"]
 TSAN_PROGRAMS = ["link", "shelf", "senders", "threads_test"]
 
 
@@ -68,7 +68,7 @@ def endurance() -> list[Step]:
 
 def crash() -> list[Step]:
     return [
-        # In a fresh clone, these steps first build every released version.
+        # In a fresh clone, these steps first build the last release.
         *(on(RELEASE, name, SCENARIOS, f"tests/upgrade/run {SEED} --shard {part}/2")
           for part, name in enumerate(("upgrade", "upgrade-2"), 1)),
         on(RELEASE, "crash-kills", SCENARIOS, f"tests/crash/run --cycles 200 {SEED}"),
@@ -151,9 +151,6 @@ def libraries() -> list[Step]:
         steps.library_tests(RELEASE, "libraries-alone", "conformance -m alone", load=Load.ALONE),
         steps.library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'", load=WAITING),
         steps.library_tests(RELEASE, "libraries-together", "tests/libraries --ignore tests/libraries/conformance"),
-        steps.released_programs(RELEASE),
-        on(RELEASE, "libraries-judges", SCENARIOS, f"tests/upgrade/run judges {SEED_AND_PORT}",
-           needs=tuple(f"build-{language}" for language in LANGUAGES)),
         steps.web_lint(),
     ]
 

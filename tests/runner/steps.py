@@ -69,7 +69,6 @@ def libraries() -> list[Step]:
         library_tests(ASAN, "libraries-node", "conformance -m 'not slow'"),
         *library_builds(ASAN),
         library_tests(ASAN, "libraries-parsers", "tests/libraries/test_parsers.py -m 'not slow'"),
-        released_programs(ASAN, "--quick"),
         web_lint(),
     ]
 
@@ -81,7 +80,7 @@ def goals() -> list[Step]:
         wire("wire", RELEASE, "-m goals", workers=0),
         on(RELEASE, "crash-supervisor", SCENARIOS, "tests/crash/supervisor"),
         on(RELEASE, "crash-disk-full", SCENARIOS, "tests/crash/disk_full"),
-        on(RELEASE, "upgrade", SCENARIOS, "tests/upgrade/run rolling growth"),
+        on(RELEASE, "upgrade", SCENARIOS, "tests/upgrade/run rolling"),
         on(RELEASE, "cluster", SCENARIOS, "tests/cluster/run --port {port}", selection=[]),
         large_clusters("--port {port}"),
         on(RELEASE, "clients", CASES, "tests/clients/run --failover"),
@@ -126,12 +125,6 @@ def library_builds(build: str) -> list[Step]:
         Step(f"build-{name}", CHECK, f"tests/libraries/build {name}", needs=("install-packages",)),
         Step(f"libraries-lint-{name}", CHECK, f"tests/libraries/build {name} --lint", needs=(f"build-{name}",)),
         on(build, f"libraries-{name}", CASES, f"tests/libraries/own {name}", needs=(f"build-{name}",)))]
-
-
-def released_programs(build: str, options: str = "") -> Step:
-    """The programs that were written for the released libraries for TypeScript and Java."""
-    return on(build, "libraries-released", SCENARIOS, f"tests/upgrade/run libraries {options}".rstrip(),
-              needs=tuple(f"build-{language}" for language in LANGUAGES))
 
 
 def web_lint() -> Step:

@@ -10,10 +10,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 import doc_tables
+from upgrade import released
 
-from .node import ROOT
-
-RELEASE = "0.7.0"
 FILE_NAME = "guides.tar.xz"
 RECORDED = "README.md", "docs/start/*.md", "docs/guides/*.md"
 # Each step is a text in the released examples, and what replaces it.
@@ -34,16 +32,16 @@ class Guide(NamedTuple):
 def guides() -> list[Guide]:
     today = [Guide(document, doc_tables.read(document)) for document in doc_tables.DOCUMENTS]
     examples = [guide.examples() for guide in today]
-    return today + [guide for guide in released() if guide.examples() not in examples]
+    return today + [guide for guide in recorded() if guide.examples() not in examples]
 
 
-def released() -> list[Guide]:
-    with tarfile.open(Path(ROOT, "tests/upgrade", RELEASE, FILE_NAME)) as file:
+def recorded() -> list[Guide]:
+    with tarfile.open(released.FOLDER / FILE_NAME) as file:
         pages = {entry.name: file.extractfile(entry).read().decode() for entry in file}
     for old, new in UPGRADE_STEPS:
-        assert any(old in text for text in pages.values()), f"no guide of {RELEASE} has {old!r}"
+        assert any(old in text for text in pages.values()), f"no guide of {released.VERSION} has {old!r}"
         pages = {name: text.replace(old, new) for name, text in pages.items()}
-    return [Guide(f"{RELEASE}/{name}", text) for name, text in pages.items()]
+    return [Guide(f"{released.VERSION}/{name}", text) for name, text in pages.items()]
 
 
 def record(source: str, folder: str) -> None:

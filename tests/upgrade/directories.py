@@ -1,8 +1,8 @@
 """Opens the data directories that released versions wrote (make_directories.py) with today's program.
 
 Each is a tar file, here called an archive, which also has the old version's replies to reads (answers.ndjson) and to
-repeated appends (again.ndjson). Today's program must give the same replies, and append where the old one ended. The old
-version must then read the result. Single nodes grow, and the new nodes must reply the same. In the end, streams are
+repeated appends (again.ndjson). Today's program must give the same replies, and append where the old one ended. The
+store must take today's data format. Single nodes grow, and the new nodes must reply the same. In the end, streams are
 deleted from the old files. Some tar files hold a backup, or the product's own archive, which is restored first.
 
 An erasure removes an event's content, and leaves an event of the type `$erased`. Erasures are logged in `$deletions`. A
@@ -18,32 +18,39 @@ import shutil
 import subprocess
 import tarfile
 import tempfile
-from collections.abc import Iterator
 from typing import Any, Self
 
+import released
 from answers import Answer, ask, corrected, difference, everything
-from make_directories import SEGMENTS_MIN, VAULT, WRITER, archive_config, placement
+from make_directories import VAULT, WRITER, archive_config, placement
 from network import Loopback
 from nodes import Cluster, ClusterNode
-from released import Release
+from ordered_load import stored_until
 from scenarios_grow import Joiner, command, give_port, join, wait_placed
 from support.archive import wait_archived
 from support.groups import PARKED, Group
 from support.marks import on_disk, send, wait_gone
-from support.node import Node
+from support.node import Node, wait_for
+from support.ordered import FLOOR
 from support.report import Result
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 FAILURES_SHOWN = 5
+FORMAT = 18  # today's
+ORDER_FORMAT = 9  # the first whose events have positions
+# The other tar files of a release have no replies.
+OTHER_RECORDINGS = "application", "guides"
 DELETIONS = "$deletions"
-# Fills segments, so that both versions meet indexes of the other.
+# Fills segments, so that those which the old version has begun are sealed.
 FILLING = "." * 20000
 
 
-def archives(release: Release) -> Iterator[tuple[str, str]]:
-    """Yields the name and the path of each of the release's tar files."""
-    for path in sorted(glob.glob(os.path.join(HERE, release.version, "*.tar.xz"))):
-        yield os.path.relpath(path, HERE).removesuffix(".tar.xz"), path
+def archives() -> dict[str, str]:
+    """Returns the path of each release's tar files by their names, oldest first. No release has left a store of format
+    16, so that one is as the commit 7817b27 wrote it."""
+    paths = [path for folder in ("[0-9]*", "format-*") for path in sorted(glob.glob(f"{HERE}/{folder}/*.tar.xz"))]
+    names = {os.path.relpath(path, HERE).removesuffix(".tar.xz"): path for path in paths}
+    return {name: path for name, path in names.items() if not name.endswith(OTHER_RECORDINGS)}
 
 
 def about(archive: str) -> dict[str, Any]:
@@ -59,41 +66,42 @@ def about(archive: str) -> dict[str, Any]:
 
 
 def open_and_append(archive: str, build: str, port: int, result: Result) -> None:
-    """Checks the recorded replies and appends with today's program. This needs no build of the old version."""
     with Directory(archive, [build], port, result) as directory:
         directory.open()
-        directory.go_on()
+        directory.check_order_and_go_on()
         directory.stop("written to by both versions")
         directory.finish_erasures()
 
 
-def live_on(archive: str, release: Release, build: str, port: int, result: Result) -> None:
-    """Checks the recorded replies, appends and downgrades. Data with erasures then has those finished. Other data has
-    streams deleted, and if it is a single node's, it is also copied and grown."""
+def open_mixed(archive: str, build: str, port: int, result: Result) -> None:
+    """Does the same with nodes that run the last release and today's version alternately."""
+    with Directory(archive, [released.build(), build], port, result) as directory:
+        directory.open()
+        directory.check_order_and_go_on()
+        directory.stop("written to by all versions")
+
+
+def live_on(archive: str, build: str, port: int, result: Result) -> None:
+    """Appends, and deletes streams. A single node's data is also copied and grown, unless erasures wait in it."""
     with Directory(archive, [build], port, result) as directory:
         directory.open()
-        is_alone, has_deletions = directory.cluster.count == 1, "marks_kept" in directory.about
-        if is_alone and not has_deletions:
+        is_alone = directory.cluster.count == 1 and "marks_kept" not in directory.about
+        if is_alone:
             directory.copy()
-        answers = directory.go_on_and_back(release)
-        if has_deletions:
-            directory.finish_erasures()
-        else:
-            if is_alone:
-                directory.grow(answers)
+        directory.go_on()
+        directory.cluster.wait_settled(lag_max=0)
+        with directory.cluster.nodes[-1].client() as client:
+            answers = list(everything(client))
+        directory.stop("written to by both versions")
+        if is_alone:
+            directory.grow(answers)
+        if "marks_kept" not in directory.about:
             directory.delete(answers)
 
 
 def ship_on(archive: str, build: str, port: int, result: Result) -> None:
     with Directory(archive, [build], port, result) as directory:
         directory.ship_on()
-
-
-def live_on_mixed(archive: str, release: Release, build: str, port: int, result: Result) -> None:
-    """Checks the recorded replies, appends and downgrades, with the nodes running the two versions alternately."""
-    with Directory(archive, [release.build(), build], port, result) as directory:
-        directory.open()
-        directory.go_on_and_back(release)
 
 
 class Directory:
@@ -134,10 +142,13 @@ class Directory:
         self.restore()
         self.verify("as it was written")
         self.start()
+        self.check_unchanged()
+
+    def check_unchanged(self) -> None:
         for node in self.cluster.nodes:
+            wait_for(f"node {node.index} takes today's format", lambda node=node: node.data_format() == FORMAT)
             self.compare(node, self.lines("answers"), "the old version")
             self.send_again(node)
-            self.result.expect(node.data_format() == self.about["format"], f"node {node.index} keeps its format")
             if "placed" in self.about:
                 self.result.expect(placement(node) == self.about["placed"], f"node {node.index} moves no replica")
         if "schedules" in self.about:
@@ -162,27 +173,34 @@ class Directory:
         if "marks_kept" not in self.about:
             return
         node = self.cluster.nodes[0]
-        node.build, node.config = self.cluster.build, node.config | {"deletion.within_ms": 1000}
+        node.config |= {"deletion.within_ms": 1000}
         self.start()
         wait_gone(node)
         self.stop("after the erasures")
         self.result.expect(sorted(on_disk(node.dir)) == self.about["marks_kept"], "only erased content is gone")
 
-    def go_on_and_back(self, release: Release) -> list[Answer]:
-        """Appends, and then downgrades. Returns the replies from before the downgrade."""
+    def check_order_and_go_on(self) -> None:
+        """Events from before ORDER_FORMAT get computed positions, which are the same on all nodes and after a restart.
+        They come first, ordered by sequence number and then by partition, as common/position.h says."""
+        if self.about["format"] >= ORDER_FORMAT:
+            self.go_on()
+            return
+        events = [event for words, old in self.lines("answers") if words[0] == "EPSCAN" for event in old["events"]]
+        old = sorted((1 << 40) + (event["partition_sequence"] << 16) + event["partition_id"] for event in events)
         self.go_on()
         self.cluster.wait_settled(lag_max=0)
-        with self.cluster.nodes[-1].client() as client:
-            answers = list(everything(client))
-        self.stop("written to by both versions")
-        self.go_back(release, answers)
-        return answers
+        orders = [stored_until(node, (1 << 63) - 1) for node in self.cluster.nodes]
+        found = [position for position, _ in orders[0]]
+        self.result.expect(found[: len(old)] == old and found[len(old)] >= FLOOR, "new events follow the old ones")
+        self.stop("with positions")
+        self.start()
+        orders += [stored_until(node, found[-1]) for node in self.cluster.nodes]
+        self.result.expect(all(each == orders[0] for each in orders), "all nodes have one order, also after a restart")
 
     def delete(self, answers: list[Answer]) -> None:
         """Deletes every third stream, if its name is plain, and checks that all its events are erased in the logs. The
         other streams must stay intact."""
         for node in self.cluster.nodes:
-            node.build = self.cluster.build
             node.config |= {"deletion.streams": "*", "deletion.within_ms": 1000}
         # The recorded commands are `ESVER stream PARTITION_KEY key`.
         streams = sorted({(words[1], words[3]) for words, _ in answers if words[0] == "ESVER"})
@@ -207,7 +225,6 @@ class Directory:
     def grow(self, answers: list[Answer]) -> None:
         """Adds two nodes. They are asked while the first is away, so they must have the events and the votes."""
         cluster, first = self.cluster, self.cluster.nodes[0]
-        first.build = cluster.build
         give_port(cluster)
         self.start()
         done = command(first, "add")
@@ -250,19 +267,6 @@ class Directory:
         self.expect_none(self.cluster.stop(), "its stop")
         self.verify(state)
 
-    def go_back(self, release: Release, answers: list[Answer]) -> None:
-        """The old version reads what today's has added, and passes over files that it doesn't know."""
-        # Only data with that many segments is sure to have got such a file, an index of event types.
-        if len(self.cluster.nodes[0].segments().get(0, [])) > SEGMENTS_MIN:
-            unknown = glob.glob(os.path.join(self.base, "n*", "buckets", "*", "segments", "*", "name.nidx"))
-            self.result.expect(bool(unknown), "sealed segments have files with the names of their events")
-        for node in self.cluster.nodes:
-            node.build = release.build()
-        self.start()
-        for node in self.cluster.nodes:
-            self.compare(node, answers, "today's version", is_older=True)
-        self.stop("back at the old version")
-
     def restore(self) -> None:
         """Restores the data, if it is a backup or the product's archive. The restored node uploads nothing."""
         node = self.cluster.nodes[0]
@@ -300,14 +304,12 @@ class Directory:
             clean, output = node.verify()
             self.result.expect(clean, f"sierradb verify, {when}: {output}")
 
-    def compare(self, node: Node, answers: list[Answer], whose: str, is_older: bool = False) -> None:
-        """Checks the node's replies against `answers`. With `is_older`, it runs an older version than gave them."""
+    def compare(self, node: Node, answers: list[Answer], whose: str) -> None:
         problems = []
         with node.client() as client:
             for words, old in answers:
                 new = ask(client, words)
-                pair = (old, corrected(words, new, old)) if is_older else (corrected(words, old, new), new)
-                if found := difference(*pair):
+                if found := difference(corrected(words, old, new), new):
                     problems.append(f"{' '.join(words)}: {found}")
         self.expect_none(problems, f"{os.path.basename(node.dir)} answers as {whose}")
 

@@ -9,10 +9,9 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-from released import NEWEST, ROOT
+import released
 from support.report import Result
 
-HERE = Path(__file__).resolve().parent
 RECORD = "libraries.txt"
 NUMBER = r"(\d+\.\d+\.\d+)"
 
@@ -51,18 +50,18 @@ LIBRARIES = {
 }
 
 
-def check(result: Result, root: Path = Path(ROOT)) -> None:
-    lines = (HERE / NEWEST.version / RECORD).read_text(encoding="utf-8").splitlines()
-    released = {name: (version, digest) for name, version, digest in map(str.split, lines)}
+def check(result: Result, root: Path = released.ROOT) -> None:
+    lines = (released.FOLDER / RECORD).read_text(encoding="utf-8").splitlines()
+    recorded = {name: (version, digest) for name, version, digest in map(str.split, lines)}
     for name, library in LIBRARIES.items():
         version = version_of(library, root)
         for place in library.places:
             stated = versions_in(root, *place)
             result.expect(set(stated) == {version}, f"{place[0]} must state the version {version}, but has {stated}")
-        old_version, old_digest = released.get(name, ("0.0.0", ""))
+        old_version, old_digest = recorded.get(name, ("0.0.0", ""))
         result.expect(
             digest_of(library, root) == old_digest or numbers_of(version) > numbers_of(old_version),
-            f"{library.folder} has changed since {NEWEST.version}: raise its version above {old_version}",
+            f"{library.folder} has changed since {released.VERSION}: raise its version above {old_version}",
         )
 
 

@@ -5,13 +5,15 @@ transactions. A split or `restore --buckets` gives the erasure's record to one c
 another. A PATIENT node doesn't compact during a test. An EAGER one begins at once, but slowly, so that the child with
 the copies, which also has the ballast, ends seconds after the other."""
 
+from pathlib import Path
+
 import pytest
 from shared.backups import backup, restore
-from shared.old_builds import old_build
+from shared.leftovers import unpack
 from support.archive import archiving, marks_in, wait_archived
 from support.cluster import Cluster, unstarted_cluster
 from support.marks import on_disk, wait_gone
-from support.node import build_dir, wait_for
+from support.node import wait_for
 from support.resp import Error
 
 pytestmark = pytest.mark.slow
@@ -51,11 +53,10 @@ def split(node, *counts):
 
 
 def hurry(node):
-    """Starts the node again, EAGER and with this version."""
+    """Starts the node again, EAGER."""
     if node.process is not None:
         node.stop()
     node.config |= EAGER
-    node.build = build_dir()
     return node.start()
 
 
@@ -123,17 +124,12 @@ def test_the_nodes_of_a_cluster_tell_each_other(start, next_port, tmp_path):
     assert [marks_in(url), *(on_disk(node.dir) for node in nodes)] == [{KEPT}] * 4
 
 
-def test_an_upgrade_removes_what_a_split_of_the_old_version_has_left(start, tmp_path):
-    url = tmp_path / "archive"
-    node = start(PATIENT | archiving(url, undo_ms=0), build=old_build("0.6.0"))
-    stream, receipt = hide_and_erase(node)
-    wait_archived(node)
-    split(node, 8)
-    wait_archived(node)
-    node.cli("archive", "remove", "initial", "-d", node.dir)
-    node.stop()
-    node.config |= EAGER
-    wait_gone(node.start())
+def test_an_upgrade_removes_what_a_split_of_the_old_version_has_left(start):
+    """The store is of 0.6.0, which has run `hide_and_erase`, split into 8 buckets, and then called the erasure gone."""
+    node = start(PATIENT, wait=None)
+    facts, url = unpack("split-with-copies", node), Path(node.dir).with_name("archive")
+    stream, receipt = facts["stream"], facts["receipt"]
+    node.config |= archiving(url, undo_ms=0)
     assert marks_in(url) == on_disk(node.dir) == {TRIMMED, REFUSED, KEPT}
     wait_confirmed(hurry(node), stream, receipt)
     assert marks_in(url) == on_disk(node.dir) == {KEPT}

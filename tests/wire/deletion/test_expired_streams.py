@@ -1,22 +1,20 @@
 """Tests that a stream which MAXAGE has emptied keeps its retention setting, but needs neither a timer nor memory.
 
 A bucket evicts such settings from memory, and must find them again when a stream is read or refilled. That must hold on
-every replica, after restarts, and together with version 0.4.0, which keeps a timer for each. All STREAMS get MAXAGE 1
+every replica, after restarts, and in a store of version 0.4.0, which kept a timer for each. All STREAMS get MAXAGE 1
 and MAXLEN 2. Then REMOVED lose their setting, and CHANGED get only MAXLEN 1.
 
 A bucket is one replicated log. The metric `timers` counts the settings that need one. XINFO STREAM fails for an empty
-stream without a setting. `OLD.build()` has the programs of version 0.4.0, and `cluster.start()` starts the nodes that
-are stopped."""
+stream without a setting. `cluster.start()` starts the nodes that are stopped."""
 
 from pathlib import Path
 
 import pytest
+from shared.leftovers import unpack
 from support.loopback import Ports, loopback_cluster
 from support.node import wait_for
 from support.resp import as_dict
-from upgrade import released
 
-OLD = released.BY_VERSION["0.4.0"]
 CONFIG = {"bucket.count": 1, "deletion.streams": "session-*", "segment.size_bytes": 1 << 20}
 STREAMS = [f"session-{number}" for number in range(6000)]  # more than a bucket keeps in memory
 SAMPLE = STREAMS[::40]
@@ -56,12 +54,6 @@ def refill(node):
                  lambda: client.pipeline(("XLEN", stream) for stream in SAMPLE) == wanted, every=0.2)
 
 
-def restart(cluster, node, build=None):
-    node.stop()
-    node.build = build or node.build
-    cluster.start()
-
-
 @pytest.mark.slow
 def test_every_replica_finds_the_settings_again(tmp_path, next_port):
     with loopback_cluster(tmp_path, Ports.take(next_port), config=CONFIG) as cluster:
@@ -69,7 +61,8 @@ def test_every_replica_finds_the_settings_again(tmp_path, next_port):
         expire_all(cluster.nodes[0])
         change_some(cluster.nodes[0])
         for node in cluster.nodes:
-            restart(cluster, node)
+            node.stop()
+            cluster.start()
             check_settings(node)
             assert node.total("timers") == 0
         refill(cluster.nodes[0])
@@ -79,51 +72,21 @@ def test_every_replica_finds_the_settings_again(tmp_path, next_port):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(bool(OLD.why_not()), reason=OLD.why_not())
-def test_an_upgrade_drops_dead_timers_and_a_downgrade_has_their_settings(start):
+def test_an_upgrade_drops_dead_timers_and_keeps_their_settings(start):
+    """The store is of 0.4.0, which has run `expire_all`."""
     with start(CONFIG, wait=None) as node:
-        new, node.build = node.build, OLD.build()
-        expire_all(node.start())
-        assert node.total("timers") == len(STREAMS)
-        node.stop()
-        node.build = new
+        unpack("dead-timers", node)
         node.start()
         wait_for("the timers are gone", lambda: node.total("timers") == 0)
         with node.client() as client:
             while len(node.segments()[0]) < 10:
                 client.pipeline(("XADD", "filler", "*", "a", number) for number in range(5000))
         # A sealed segment's file `groups` is a snapshot with the timers. Once the early ones are gone, no snapshot has
-        # the dead timers, and the old version must still find their settings.
+        # the dead timers, and a new process must still find their settings.
         snapshots = [Path(path).with_name("groups") for path in node.segments()[0]]
         wait_for("old snapshots are pruned", lambda: sum(map(Path.exists, snapshots)) <= 3)
-        for build in OLD.build(), new:
-            node.stop()
-            node.build = build
-            node.start()
-            change_some(node)
-            check_settings(node)
+        node.stop()
+        node.start()
+        change_some(node)
+        check_settings(node)
         refill(node)
-
-
-@pytest.mark.slow
-@pytest.mark.skipif(bool(OLD.why_not()), reason=OLD.why_not())
-def test_replicas_of_both_versions_agree(tmp_path, next_port):
-    with loopback_cluster(tmp_path, Ports.take(next_port), config=CONFIG) as cluster:
-        new = cluster.nodes[0].build
-        for node in cluster.nodes:  # The old version can't open a store that today's has created.
-            node.build = OLD.build()
-        cluster.start()
-        for node in cluster.nodes:
-            restart(cluster, node, new)
-        expire_all(cluster.nodes[0])
-        for node in cluster.nodes[1:]:
-            restart(cluster, node, OLD.build())
-        restart(cluster, cluster.nodes[0])  # so that an old replica leads
-        change_some(cluster.nodes[1])
-        for node in cluster.nodes:
-            check_settings(node)
-        refill(cluster.nodes[1])
-        for node in cluster.nodes[1:]:
-            restart(cluster, node, new)
-        for node in cluster.nodes:
-            check_settings(node)

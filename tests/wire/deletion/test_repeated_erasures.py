@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from shared.old_builds import old_build
+from shared.leftovers import unpack
 from support import resp
 from support.command_line import export, sierradb
-from support.node import Node, Start, build_dir, wait_for
+from support.node import Node, Start, wait_for
 from support.timing import now_ms
 
 CONFIG = {"deletion.streams": "*", "deletion.within_ms": 1000, "bucket.count": 1}
@@ -81,20 +81,13 @@ def test_a_repeat_takes_an_event_that_was_imported_since(start: Start, node: Nod
 
 @pytest.mark.slow
 def test_a_repeat_takes_the_event_that_an_older_version_has_left(start: Start) -> None:
-    forms = {f"job-{index}": form for index, form in enumerate(FORMS)}
-    old = old_build("0.6.0")
-    node = start(CONFIG)
-    with node.client() as client:
-        fired = {stream: fire(client, stream) for stream in forms}
-    node.stop()
-    node.build = old
+    """In the store, each of FORMS has a stream with a schedule and its fired event. 0.6.0 has trimmed the schedule, and
+    then erased it in that form, but not the event."""
+    node = start(CONFIG, wait=None)
+    facts = unpack("half-erased-schedules", node)
+    first = {(stream, form): {"receipt": facts["receipts"].get(stream)} for stream, form in zip(facts["fired"], FORMS)}
     with node.start().client() as client:
-        client.pipeline([("XTRIM", stream, "MINID", 1) for stream in forms])
-        first = {ask: erase(client, *ask) for ask in forms.items()}
-    node.stop()
-    node.build = build_dir()
-    with node.start().client() as client:
-        check_repeats(client, first, fired)
+        check_repeats(client, first, facts["fired"])
 
 
 @pytest.mark.slow

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from shared.old_builds import old_build
+from shared.leftovers import unpack
 from support import resp
 from support.command_line import export, sierradb
-from support.node import Node, Start, build_dir, wait_for
+from support.node import Node, Start, wait_for
 from support.timing import now_ms
 
 HOUR_MS = 3_600_000
@@ -87,14 +87,12 @@ def test_the_pair_survives_an_import(start: Start, node: Node, client: resp.Clie
 
 @pytest.mark.slow
 def test_an_event_that_an_older_version_has_fired_goes_too(start: Start) -> None:
-    """Its id tells nothing, so its header and its content decide."""
-    node = start(CONFIG | {"deletion.within_ms": HOUR_MS}, build=old_build("0.6.0"))
+    """Its id tells nothing, so its header and its content decide. 0.6.0 has filled the store's 30 streams."""
+    node = start(CONFIG | {"deletion.within_ms": HOUR_MS}, wait=None)
+    unpack("fired-schedules", node)
     cases = [(form, version, first) for form in FORMS for version in (1, 2) for first in (0, 2, 3)]
-    with node.client() as client:
-        ids = [fill(client, f"old-{index}") for index in range(len(cases))]
-    node.stop()
-    node.build = build_dir()
     with node.start().client() as client:
+        ids = [event_ids(client, f"old-{index}") for index in range(len(cases))]
         for index, (form, version, first) in enumerate(cases):
             client.ok("XTRIM", f"old-{index}", "MINID", first)
             erase(client, f"old-{index}", form, version)

@@ -6,8 +6,7 @@ rebuild if it is lost or corrupt. Most tests start a copy of the node `used`, an
 
 A bucket is one log, in segment files, and has its own process. netd is the process for clients. KEYS are a stream, a
 partition, all events, a category and an event type. `overview` parses `INFO groups`. An id on `$all` is `PARTITION-N`,
-with N the sequence plus 1. A store's data format rises with its first group, after which version 0.1.0 can't open
-it."""
+with N the sequence plus 1."""
 
 import json
 import os
@@ -20,12 +19,10 @@ import pytest
 from shared.metrics import problems
 from shared.replies import error_of
 from shared.streams import append_each
-from support.cluster import Cluster
 from support.groups import PARKED, Group, entries_of, overview
 from support.node import ROOT, Node, build_dir, wait_for
 from support.resp import Client, Error
 from support.wrapper import wrapped_build
-from upgrade import released
 
 CONFIG = {"segment.size_bytes": 131072, "bucket.count": 1, "partition.count": 4, "groups.lease_ms": 3600000}
 KEYS = ("order-0", "$partition-1", "$all", "$ce-order", "$et-Paid")
@@ -284,11 +281,10 @@ def test_a_directory_of_the_first_release_takes_groups(tmp_path: Path, next_port
             partitions = int(client.ok("CONFIG", "GET", "partition.count")["partition.count"])
             stored = {f"{number}-{sequence + 1}" for number in range(partitions)
                       for sequence in range(client.ok("XLEN", f"$partition-{number}"))}
-            group, first = Group(client, "$all"), node.data_format()
+            group = Group(client, "$all")
             assert error_of(client, *group.reading("c")).startswith("NOGROUP") and group.ack("0-1") == 0
-            assert node.data_format() == first, "only a group bars the way back"
             given = [id for id, _ in group.create().read("c", "COUNT", 10)]
-            assert node.data_format() > first and group.ack(*given) == 10
+            assert group.ack(*given) == 10
         node.kill()
         with node.start().client() as client:
             group = Group(client, "$all")
@@ -298,37 +294,3 @@ def test_a_directory_of_the_first_release_takes_groups(tmp_path: Path, next_port
         assert len(given) == len(stored) > 100 and set(given) == stored
         node.stop()
         assert node.verify()[0]
-
-
-@pytest.mark.slow
-@pytest.mark.skipif(bool(released.FIRST.why_not()), reason=released.FIRST.why_not())
-def test_a_cluster_takes_groups_when_all_nodes_know_them(make_cluster: Callable[..., Cluster]) -> None:
-    cluster = make_cluster()
-    new, other, old = cluster.nodes
-    build, old.build = old.build, released.FIRST.build()
-    for node in cluster.nodes:
-        node.start(wait=False)
-    cluster.wait_ok()
-    with new.client() as client:
-        group = Group(client, "$ce-order")
-        append_each(client, *(f"order-{number}" for number in range(20)))
-        assert error_of(client, "XGROUP", "CREATE", group.key, "g", 0) == "TRYAGAIN node 2 runs 0.1.0: upgrade it first"
-        assert error_of(client, *group.reading("c")).startswith("NOGROUP")
-        replies = client.pipeline(
-            [("MULTI",), ("XADD", "order-1", "*", "a", "b"), ("XACK", "order-1", "g", "0-1"), ("EXEC",)]
-        )
-        assert not isinstance(replies[-1], list) and client.ok("XLEN", "order-1") == 1
-        assert client.ok("XINFO", "GROUPS", "order-1") == [] and overview(client) == {}
-        assert new.data_format() == other.data_format() == 1
-
-        old.stop()
-        old.build = build
-        old.start(wait=False)
-        cluster.wait_ok()
-        wait_for("a group", lambda: client.cmd("XGROUP", "CREATE", group.key, "g", 0) == b"OK")
-    with old.client() as client:
-        assert len(Group(client, "$ce-order").read_all("c")) == 20
-    for node in cluster.nodes:
-        with node.client() as client:
-            assert overview(client)[b"$ce-order", b"g"]["pending"] == 20
-    cluster.close()
