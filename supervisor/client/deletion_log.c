@@ -8,10 +8,10 @@
 
 #include "common/assert.h"
 #include "common/stream_name.h"
+#include "common/utf8.h"
 #include "proto/client/commands.h"
 #include "proto/client/scan_reply.h"
 #include "proto/deletion.h"
-#include "supervisor/operator/encoding.h"
 
 /* The size of all partitions' pages together. Each page has at least one event. */
 #define PAGES_BYTES     (8U << 20)

@@ -8,9 +8,9 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/utf8.h"
 #include "supervisor/client/deletion_log.h"
 #include "supervisor/operator/control_client.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/repeat.h"
 
 /* Rows that are printed together, and the bytes of the events that they are made of. Later ones may

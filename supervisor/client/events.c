@@ -6,8 +6,8 @@
 #include <stdlib.h>
 
 #include "common/limits.h"
+#include "common/utf8.h"
 #include "supervisor/client/search.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
 
 /* The values in a row of ENAMES. */

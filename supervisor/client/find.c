@@ -10,9 +10,9 @@
 #include <unistd.h>
 
 #include "common/limits.h"
+#include "common/utf8.h"
 #include "proto/pattern.h"
 #include "supervisor/client/search.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
 
 #define TERMINAL_BYTES_MAX 2000u

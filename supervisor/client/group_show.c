@@ -9,11 +9,11 @@
 
 #include "common/cli/terminal.h"
 #include "common/json_quote.h"
+#include "common/utf8.h"
 #include "proto/client/scan_reply.h"
 #include "proto/groups.h"
 #include "proto/key.h"
 #include "supervisor/client/group_target.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
 #include "supervisor/operator/group_list.h"
 

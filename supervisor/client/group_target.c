@@ -6,9 +6,9 @@
 #include <stdlib.h>
 
 #include "common/json_quote.h"
+#include "common/utf8.h"
 #include "proto/groups.h"
 #include "supervisor/operator/commands.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/group_list.h"
 
 /* `groups`, its subcommand, KEY and GROUP. */

@@ -18,8 +18,8 @@
 #include "common/clock.h"
 #include "common/config_keys.h"
 #include "common/position.h"
+#include "common/utf8.h"
 #include "supervisor/client/group_target.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/group_list.h"
 
 /* The node reads a smaller number as a version or a sequence, instead of a time. This one is in

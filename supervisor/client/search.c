@@ -9,8 +9,8 @@
 #include "common/cli/time_text.h"
 #include "common/clock.h"
 #include "common/config_keys.h"
+#include "common/utf8.h"
 #include "proto/pattern.h"
-#include "supervisor/operator/encoding.h"
 #include "proto/mismatch.h"
 #include "supervisor/operator/selection.h"
 

@@ -11,9 +11,9 @@
 #include "common/glob.h"
 #include "common/limits.h"
 #include "common/stream_name.h"
+#include "common/utf8.h"
 #include "proto/client/scan_reply.h"
 #include "supervisor/client/search.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
 
 /* --latest prints this many streams, unless -n is given. */

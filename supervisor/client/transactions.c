@@ -9,8 +9,8 @@
 
 #include "common/cli/table.h"
 #include "common/cli/terminal.h"
+#include "common/utf8.h"
 #include "supervisor/client/search.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/reply_text.h"
 
 enum { ID, AGE, BUCKET, DECIDING, KEYS, STREAMS, COLUMNS };

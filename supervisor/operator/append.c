@@ -15,7 +15,6 @@
 #include "common/limits.h"
 #include "proto/client/commands.h"
 #include "supervisor/operator/append_report.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_fields.h"
 #include "supervisor/operator/interrupt.h"
 #include "supervisor/operator/paths.h"
@@ -28,7 +27,7 @@ struct append {
     struct append_batch batch;
     const char *stream;      /* of lines that name none; may be NULL */
     uint64_t line;           /* the last one that was read */
-    struct buf input;        /* the start of the next line, as UTF-8 */
+    struct buf input;        /* the start of the next line */
     size_t searched;         /* so many of its bytes are no newline */
     uint64_t line_bytes_max; /* 0: the node hasn't been asked for its limit */
     bool stream_is_used;
@@ -39,6 +38,7 @@ struct append {
 
 static uint64_t input_bytes(void);
 static bool read_lines(struct append *append);
+static void replace_lone_returns(struct append *append);
 static bool add_lines(struct append *append, bool at_end);
 static bool may_go_on(struct append *append, struct span start);
 static bool ask_limit(struct append *append);
@@ -97,29 +97,46 @@ static uint64_t input_bytes(void)
 /* What one read brings is sent at once: more may come much later. */
 static bool read_lines(struct append *append)
 {
-    struct decoder decoder = {0};
+    struct buf *input = &append->input;
     bool ok = true, typed = isatty(STDIN_FILENO);
     ssize_t len = 1;
     while (ok && len > 0) {
         const bool is_ready = interrupt_wait_for(STDIN_FILENO);
-        len =
-            is_ready ? read(STDIN_FILENO, buf_reserve(&decoder.input, READ_BYTES), READ_BYTES) : -1;
+        len = is_ready ? read(STDIN_FILENO, buf_reserve(input, READ_BYTES), READ_BYTES) : -1;
         if (len < 0) {
             struct buf error = {0};
             buf_printf(&error, is_ready ? "standard input: %s" : BATCH_INTERRUPTED,
                        strerror(errno));
             ok = refuse(append, append->line + 1, &error);
         } else {
-            decoder.input.len += (size_t)len;
-            decoder_run(&decoder, len == 0, &append->input);
+            input->len += (size_t)len;
+            replace_lone_returns(append);
             ok = add_lines(append, len == 0) && append_batch_send(&append->batch) &&
-                 may_go_on(append, buf_span(&append->input));
+                 may_go_on(append, buf_span(input));
         }
         if (ok && !typed)
             progress_add(&append->progress, (uint64_t)len);
     }
-    decoder_release(&decoder);
     return ok;
+}
+
+/* Turns the CRs between `}` and `{` into newlines. No JSON has that sequence, whereas any other CR
+ * may be whitespace within a line. */
+static void replace_lone_returns(struct append *append)
+{
+    uint8_t *text = append->input.ptr;
+    const size_t len = append->input.len;
+    for (size_t at = max_u64(append->searched, 1); at < len; at++) {
+        if (text[at] != '{' || text[at - 1] != '\r')
+            continue;
+        size_t first = at - 1;
+        while (first > 0 && text[first - 1] == '\r')
+            first--;
+        if (first > 0 && text[first - 1] == '}') {
+            memset(text + first, '\n', at - first);
+            append->searched = min_u64(append->searched, first);
+        }
+    }
 }
 
 /* Takes all whole lines off the input. */

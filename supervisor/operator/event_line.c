@@ -8,9 +8,9 @@
 #include "common/assert.h"
 #include "common/event_tags.h"
 #include "common/stream_name.h"
+#include "common/utf8.h"
 #include "proto/deletion.h"
 #include "proto/resp_reply.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
 #include "supervisor/operator/schedules.h"
 

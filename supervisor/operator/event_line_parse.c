@@ -5,7 +5,7 @@
 
 #include "common/cli/time_text.h"
 #include "common/event_tags.h"
-#include "supervisor/operator/encoding.h"
+#include "common/utf8.h"
 #include "supervisor/operator/event_line.h"
 #include "supervisor/operator/json_text.h"
 
@@ -17,8 +17,10 @@
 #define SECONDS_FROM 100000000U
 #define SECONDS_END  100000000000U
 
+static struct span skip_mark(struct span text);
 static struct span skip_blanks(struct span text);
 static bool has_known_form(struct span line, struct buf *error);
+static bool is_utf8(struct span line, struct buf *error);
 static bool has_sound_time(const struct event_line *event, struct buf *error);
 static const char *name_excess(uint64_t number);
 static bool is_begun(struct span line);
@@ -52,12 +54,9 @@ bool event_line_parse(struct span line, struct event_memory *memory, struct even
     struct span value, members, name;
     *ret_event = (struct event_line){
         .version = EVENT_NOT_GIVEN, .timestamp_ms = EVENT_NOT_GIVEN, .due_ms = EVENT_NOT_GIVEN};
-    if (!has_known_form(line, error))
+    line = skip_mark(line);
+    if (!has_known_form(line, error) || !is_utf8(line, error))
         return false;
-    if (!text_is_utf8(line)) {
-        buf_printf(error, "this isn't UTF-8: save the file with this encoding");
-        return false;
-    }
     if (!json_text_check(line, &wanted, &column)) {
         buf_printf(error, "this isn't JSON: expected %s at column %zu", wanted, column);
         if (is_begun(line))
@@ -99,7 +98,9 @@ bool event_line_is_blank(struct span line)
 
 bool event_line_may_begin(struct span start, struct buf *error)
 {
-    if (!has_known_form(start, error))
+    /* The start may end within a character, so only its zero bytes show another encoding. */
+    if (!has_known_form(start, error) ||
+        (memchr(start.ptr, '\0', start.len) != NULL && !is_utf8(start, error)))
         return false;
     start = skip_blanks(start);
     if (start.len == 0 || start.ptr[0] == '{')
@@ -109,8 +110,16 @@ bool event_line_may_begin(struct span start, struct buf *error)
     return false;
 }
 
+/* Any line may have a byte order mark, because files may have been joined. */
+static struct span skip_mark(struct span text)
+{
+    const bool has_mark = text.len >= 3 && memcmp(text.ptr, "\xef\xbb\xbf", 3) == 0;
+    return has_mark ? span_of(text.ptr + 3, text.len - 3) : text;
+}
+
 static struct span skip_blanks(struct span text)
 {
+    text = skip_mark(text);
     while (text.len > 0 && (text.ptr[0] == ' ' || text.ptr[0] == '\t' || text.ptr[0] == '\r'))
         text = span_of(text.ptr + 1, text.len - 1);
     return text;
@@ -127,8 +136,6 @@ static bool has_known_form(struct span line, struct buf *error)
         {"\xfd\x37zXZ", "this is compressed with xz: pipe it through `xz -dc`"},
         {"BZh", "this is compressed with bzip2: pipe it through `bzip2 -dc`"},
         {"PK\x03\x04", "this is a zip archive: `unzip -p FILE` prints its content"},
-        {"\xef\xbb\xbf", "this line begins with a byte order mark, as where files were joined: "
-                         "remove the mark, or import the files one by one"},
     };
     for (size_t i = 0; line.len > 0 && line.ptr[0] != '{' && i < sizeof forms / sizeof *forms;
          i++) {
@@ -139,6 +146,14 @@ static bool has_known_form(struct span line, struct buf *error)
         }
     }
     return true;
+}
+
+static bool is_utf8(struct span line, struct buf *error)
+{
+    const char *problem = text_check_encoding(line);
+    if (problem != NULL)
+        buf_printf(error, "this %s", problem);
+    return problem == NULL;
 }
 
 static bool has_sound_time(const struct event_line *event, struct buf *error)

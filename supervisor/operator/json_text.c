@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "supervisor/operator/encoding.h"
+#include "common/utf8.h"
 
 #define DEPTH_MAX 2048u
 

@@ -2,8 +2,8 @@
 #include "supervisor/operator/parked_notes.h"
 
 #include "common/cli/text.h"
+#include "common/utf8.h"
 #include "supervisor/node/stats.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/group_list.h"
 
 /* Only this many groups get a note of their own. */

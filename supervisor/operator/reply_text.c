@@ -2,8 +2,8 @@
 #include "supervisor/operator/reply_text.h"
 
 #include "common/assert.h"
+#include "common/utf8.h"
 #include "proto/resp_reply.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
 
 static struct resp_item next(struct span *reply)

@@ -7,8 +7,8 @@
 #include "common/cli/time_text.h"
 #include "common/json_quote.h"
 #include "common/stream_name.h"
+#include "common/utf8.h"
 #include "proto/deletion.h"
-#include "supervisor/operator/encoding.h"
 
 #define SCHEDULED_NAME "$scheduled"
 

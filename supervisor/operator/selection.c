@@ -11,11 +11,11 @@
 #include "common/glob.h"
 #include "common/limits.h"
 #include "common/stream_name.h"
+#include "common/utf8.h"
 #include "proto/deletion.h"
 #include "proto/key.h"
 #include "proto/pattern.h"
 #include "proto/resp_client.h"
-#include "supervisor/operator/encoding.h"
 #include "proto/mismatch.h"
 
 static const char wildcards[] = "*?[";

@@ -14,11 +14,11 @@
 #include "common/config_keys.h"
 #include "common/position.h"
 #include "common/time_unit.h"
+#include "common/utf8.h"
 #include "proto/client/commands.h"
 #include "proto/client/push.h"
 #include "proto/client/scan_reply.h"
 #include "supervisor/operator/connection.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/event_line.h"
 #include "supervisor/operator/newest.h"
 

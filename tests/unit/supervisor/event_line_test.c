@@ -1,10 +1,10 @@
 /* Events as lines of JSON: whatever was printed reads back as the same bytes. */
+#include "common/utf8.h"
 #include "supervisor/operator/event_line.h"
 
 #include <stdio.h>
 
 #include "common/cli/time_text.h"
-#include "supervisor/operator/encoding.h"
 #include "supervisor/operator/json_text.h"
 #include "tests/unit/run.h"
 
@@ -171,44 +171,6 @@ START_TEST(json_is_what_the_grammar_says)
 }
 END_TEST
 
-/* Whatever pieces the input comes in. */
-START_TEST(files_of_other_encodings_are_read)
-{
-    static const struct {
-        const char *bytes;
-        size_t len;
-        const char *text;
-    } cases[] = {
-        {"\xef\xbb\xbf{\xc3\xbc}", 7, "{\xc3\xbc}"},
-        {"{\xc3\xbc}", 4, "{\xc3\xbc}"},
-        {"\xff\xfe{\0\xfc\0\x3d\xd8\x11\xdd}\0", 12, "{\xc3\xbc\xf0\x9f\x94\x91}"},
-        {"\xfe\xff\0{\0\xfc\xd8\x3d\xdd\x11\0}", 12, "{\xc3\xbc\xf0\x9f\x94\x91}"},
-        {"{\0\xac\x20}\0", 6, "{\xe2\x82\xac}"},
-        {"\0{\x20\xac\0}", 6, "{\xe2\x82\xac}"},
-        {"{", 1, "{"},
-        {"", 0, ""},
-        {"{\0\x3d\xd8}\0", 6, NULL}, /* half of a character */
-        {"{\0}\0\x3d\xd8", 6, NULL},
-        {"{\0}\0\x3d", 5, NULL},
-    };
-    for (unsigned i = 0; i < sizeof cases / sizeof *cases; i++) {
-        for (size_t piece = 1; piece <= 12; piece++) {
-            struct decoder decoder = {0};
-            struct buf out = {0};
-            for (size_t at = 0; at < cases[i].len; at += piece) {
-                buf_append(&decoder.input, cases[i].bytes + at, min_u64(piece, cases[i].len - at));
-                decoder_run(&decoder, false, &out);
-            }
-            decoder_run(&decoder, true, &out);
-            ck_assert(cases[i].text != NULL ? span_equal(buf_span(&out), span_str(cases[i].text))
-                                            : !text_is_utf8(buf_span(&out)));
-            decoder_release(&decoder);
-            buf_release(&out);
-        }
-    }
-}
-END_TEST
-
 static bool parse(const char *text, struct event_line *ret_event)
 {
     struct event_memory memory = {0};
@@ -311,7 +273,6 @@ int main(void)
     tcase_add_test(tcase, fields_are_shown_and_read_back);
     tcase_add_test(tcase, tags_are_an_array);
     tcase_add_test(tcase, json_is_what_the_grammar_says);
-    tcase_add_test(tcase, files_of_other_encodings_are_read);
     tcase_add_test(tcase, texts_read_back_the_same);
     tcase_add_test(tcase, random_bytes_read_back_the_same);
     return run_case(tcase);

@@ -108,18 +108,38 @@ def test_ids_of_other_stores(node: Node, client: resp.Client, name: str) -> None
     assert done.returncode == 1 and "EXISTS" in done.stderr
 
 
-@pytest.mark.parametrize("encoding,mark", [("utf-8", b""), ("utf-8", b"\xef\xbb\xbf"), ("utf-16-le", b"\xff\xfe"),
-                                           ("utf-16-be", b"\xfe\xff"), ("utf-16-le", b"")])
-def test_files_from_windows(node: Node, client: resp.Client, name: str, encoding: str, mark: bytes) -> None:
-    text = '{"name":"Platziert","payload":{"item":"Grüner Tee 🔑"}}\r\n' * 3
-    done = run(BINARY, "-d", node.dir, "append", name, input=mark + text.encode(encoding), text=False)
-    assert done.stdout == b"3 events stored\n", done.stderr
-    assert stored(client, name) == [(b"Platziert", '{"item":"Grüner Tee 🔑"}'.encode())] * 3
+TEA = '{"name":"Platziert","payload":{"item":"Grüner Tee 🔑"}}'
 
 
-def test_other_encodings_are_named(node: Node, name: str) -> None:
-    done = run(BINARY, "-d", node.dir, "append", name, input='{"name":"Grüner Tee"}'.encode("latin-1"), text=False)
-    assert done.returncode == 1 and b"line 1: this isn't UTF-8" in done.stderr
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r", "\r\r"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_marks_and_line_ends(node: Node, client: resp.Client, name: str, encoding: str, end: str) -> None:
+    """The file takes several reads."""
+    done = run(BINARY, "-d", node.dir, "append", name, input=((TEA + end) * 5000).encode(encoding), text=False)
+    assert done.stdout == b"5000 events stored\n", done.stderr
+    assert client.ok("XLEN", name) == 5000
+    assert set(stored(client, name)) == {(b"Platziert", '{"item":"Grüner Tee 🔑"}'.encode())}
+
+
+def test_joined_files(node: Node, name: str) -> None:
+    done = run(BINARY, "-d", node.dir, "append", name, input=2 * f"{TEA}\r\n".encode("utf-8-sig"), text=False)
+    assert done.stdout == b"2 events stored\n", done.stderr
+
+
+def test_a_return_within_an_event_ends_no_line(node: Node, client: resp.Client, name: str) -> None:
+    text = b'{"name":"A","payload":[\r{}\r,\r{}]\r}\r{"name":"B","payload":1}\r\r{"name":}\r'
+    done = run(BINARY, "-d", node.dir, "append", name, input=text, text=False)
+    assert done.returncode == 1 and b"line 4: this isn't JSON" in done.stderr
+    assert stored(client, name) == [(b"A", b"[\r{}\r,\r{}]"), (b"B", b"1")]
+
+
+@pytest.mark.parametrize("size", [0, 300_000], ids=["short", "long"])
+@pytest.mark.parametrize("encoding", ["latin-1", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"])
+def test_other_encodings_are_named(node: Node, client: resp.Client, name: str, encoding: str, size: int) -> None:
+    text = f'{{"name":"Grüner Tee","payload":"{"x" * size}"}}\r\n' * 2
+    done = run(BINARY, "-d", node.dir, "append", name, input=text.encode(encoding), text=False)
+    assert done.returncode == 1 and b"line 1: this isn't UTF-8" in done.stderr and b"iconv" in done.stderr
+    assert client.ok("XLEN", name) == 0
 
 
 def test_errors_give_no_orders(node: Node, name: str) -> None:

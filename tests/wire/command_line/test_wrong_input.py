@@ -40,8 +40,6 @@ CAUSES = {
     "line 1: this is compressed with gzip": gzip.compress(LINE, mtime=0),
     "line 1: this is compressed with xz": lzma.compress(LINE),
     "line 1: this is compressed with bzip2": bz2.compress(LINE),
-    "line 2: this line begins with a byte order mark": 2 * (b"\xef\xbb\xbf" + LINE),
-    "line 2: this line begins with a byte order mark, as where": 2 * LINE.decode().encode("utf-16"),
     "line 1: name is empty": b'{"name":""}',
     "line 1: name is empty: expected the event type": b'{"name":"","id":"a-1"}',
     "got microseconds": timed(1704164645 * 10**6),
@@ -73,7 +71,7 @@ def test_an_array_on_one_line(node: Node, name: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("begin", "piece"), [(b'{"events":[', b'{"name":"Made"},'), (b"", b'{"name":"Made"}\r'),
+@pytest.mark.parametrize(("begin", "piece"), [(b'{"events":[', b'{"name":"Made"},'), (b"", b'{"name":"Made"} '),
                                               (b"", b" ")])
 def test_a_line_without_an_end(node: Node, name: str, begin: bytes, piece: bytes) -> None:
     taken, error = append_endlessly(node, name, begin, piece)
