@@ -7,28 +7,29 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/assert.h"
+
 static enum err fail(struct buf *error, const char *path, const char *what);
 
 enum err datadir_write_file(const char *dir, const char *name, struct span content,
                             struct buf *error)
 {
-    struct buf temporary = {0}, path = {0};
-    buf_printf(&path, "%s/%s", dir, name);
-    buf_append_zeros(&path, 1);
-    buf_printf(&temporary, "%s/%s.new", dir, name);
-    buf_append_zeros(&temporary, 1);
+    char *path;
+    char *temporary;
+    ASSERT(asprintf(&path, "%s/%s", dir, name) >= 0);
+    ASSERT(asprintf(&temporary, "%s/%s.new", dir, name) >= 0);
     enum err err = ERR_OK;
-    int fd = open((char *)temporary.ptr, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    int fd = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0 || !datadir_write_all(fd, content) || fsync(fd) != 0)
-        err = fail(error, (char *)temporary.ptr, "write");
+        err = fail(error, temporary, "write");
     if (fd >= 0)
         close(fd);
-    if (err == ERR_OK && rename((char *)temporary.ptr, (char *)path.ptr) != 0)
-        err = fail(error, (char *)path.ptr, "rename");
+    if (err == ERR_OK && rename(temporary, path) != 0)
+        err = fail(error, path, "rename");
     if (err == ERR_OK)
         err = datadir_sync_dir(dir, error);
-    buf_release(&temporary);
-    buf_release(&path);
+    free(temporary);
+    free(path);
     return err;
 }
 

@@ -179,11 +179,10 @@ static enum err check_owners(const struct config *config, struct buf *error)
 static enum err check_owners_in(const struct config *config, const char *dir, const char *name,
                                 struct buf *error)
 {
-    struct buf path = {0};
-    buf_printf(&path, "%s/%s", dir, name);
-    buf_append_zeros(&path, 1);
-    enum err err = check_owner(config, (char *)path.ptr, true, error);
-    buf_release(&path);
+    char *path;
+    ASSERT(asprintf(&path, "%s/%s", dir, name) >= 0);
+    enum err err = check_owner(config, path, true, error);
+    free(path);
     return err;
 }
 
@@ -268,13 +267,12 @@ static enum err close_dir(const char *path, struct buf *error)
                    path, info.st_uid);
         return ERR_IO;
     }
-    struct buf buckets = {0};
-    buf_printf(&buckets, "%s/buckets", path);
-    buf_append_zeros(&buckets, 1);
+    char *buckets;
+    ASSERT(asprintf(&buckets, "%s/buckets", path) >= 0);
     enum err err = ERR_OK;
-    if (chmod((char *)buckets.ptr, 0700) != 0 && errno != ENOENT)
-        err = fail(error, (char *)buckets.ptr, problem);
-    buf_release(&buckets);
+    if (chmod(buckets, 0700) != 0 && errno != ENOENT)
+        err = fail(error, buckets, problem);
+    free(buckets);
     return err;
 }
 
@@ -323,11 +321,10 @@ static enum err check_content(const struct config *config, struct buf *error)
  * one would take this node's buckets for its own. */
 static void remove_leftover(const char *dir)
 {
-    struct buf path = {0};
-    buf_printf(&path, "%s/" DATADIR_RESTORE_DIR, dir);
-    buf_append_zeros(&path, 1);
-    (void)rmdir((char *)path.ptr);
-    buf_release(&path);
+    char *path;
+    ASSERT(asprintf(&path, "%s/" DATADIR_RESTORE_DIR, dir) >= 0);
+    (void)rmdir(path);
+    free(path);
 }
 
 static bool is_of_first_start(const struct config *config, const char *name)
@@ -362,17 +359,16 @@ static bool is_of_first_start(const struct config *config, const char *name)
  */
 static enum err lock_dir(const char *dir, int *ret_fd, struct buf *error)
 {
-    struct buf path = {0};
-    buf_printf(&path, "%s/lock", dir);
-    buf_append_zeros(&path, 1);
-    int fd = open((char *)path.ptr, O_RDWR | O_CREAT | O_CLOEXEC, 0644);
+    char *path;
+    ASSERT(asprintf(&path, "%s/lock", dir) >= 0);
+    int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0644);
     struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     bool locked = fd >= 0 && fcntl(fd, F_SETLK, &lock) == 0;
     enum err err = ERR_OK;
     if (fd < 0) {
-        err = fail(error, (char *)path.ptr, "open");
+        err = fail(error, path, "open");
     } else if (!locked && errno != EAGAIN && errno != EACCES) {
-        err = fail(error, (char *)path.ptr, "lock");
+        err = fail(error, path, "lock");
         close(fd);
     } else if (!locked) {
         char pid[24] = {0};
@@ -391,7 +387,7 @@ static enum err lock_dir(const char *dir, int *ret_fd, struct buf *error)
         (void)written;
         *ret_fd = fd;
     }
-    buf_release(&path);
+    free(path);
     return err;
 }
 
@@ -453,21 +449,19 @@ static uint64_t wall_us(void)
  * directory was lost: other nodes know its last ones. */
 static enum err open_numbers(struct datadir *datadir, const char *dir, struct buf *error)
 {
-    struct buf path = {0};
-    buf_printf(&path, "%s/boot", dir);
-    buf_append_zeros(&path, 1);
-    const char *name = (char *)path.ptr;
-    datadir->number_fd = open(name, O_RDWR | O_CREAT | O_CLOEXEC, 0644);
-    enum err err = read_number(datadir->number_fd, name, &datadir->number, error);
+    char *path;
+    ASSERT(asprintf(&path, "%s/boot", dir) >= 0);
+    datadir->number_fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0644);
+    enum err err = read_number(datadir->number_fd, path, &datadir->number, error);
     uint64_t clock = wall_us();
     if (clock > datadir->number && clock < NUMBER_START_MAX)
         datadir->number = clock;
     datadir->number_reserved = datadir->number;
     if (err == ERR_OK && !reserve_numbers(datadir))
-        err = fail(error, name, "write");
+        err = fail(error, path, "write");
     if (err == ERR_OK)
         err = datadir_sync_dir(dir, error);
-    buf_release(&path);
+    free(path);
     return err;
 }
 
