@@ -1,6 +1,7 @@
 /* Writes and reads JSON strings. Writing also escapes DEL and C1; reading joins surrogate pairs. */
 #include "common/json_quote.h"
 
+#include "common/hex.h"
 #include "common/utf8.h"
 
 #define UNIT_LEN 6U /* the length of \uXXXX */
@@ -34,8 +35,7 @@ void json_text_quote_any(struct span bytes, struct buf *out)
     if (json_text_quote(bytes, out))
         return;
     buf_printf(out, "{\"hex\":\"");
-    for (size_t i = 0; i < bytes.len; i++)
-        buf_printf(out, "%02x", bytes.ptr[i]);
+    hex_append(out, bytes);
     buf_printf(out, "\"}");
 }
 

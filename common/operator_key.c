@@ -11,6 +11,7 @@
 
 #include "common/assert.h"
 #include "common/buf.h"
+#include "common/hex.h"
 
 #define KEY_FILE     "operator.key"
 #define NEW_KEY_FILE "operator.key.new"
@@ -51,8 +52,7 @@ bool operator_key_make(const char *run_dir)
     if (dir < 0)
         return false;
     ASSERT(getrandom(random, sizeof random, 0) == sizeof random);
-    for (unsigned i = 0; i < sizeof random; i++)
-        buf_printf(&text, "%02x", random[i]);
+    hex_append(&text, span_of(random, sizeof random));
     bool made = store_key(dir, buf_span(&text));
     close(dir);
     explicit_bzero(text.ptr, text.len);
@@ -64,11 +64,10 @@ bool operator_key_make(const char *run_dir)
 bool operator_key_read(const char *run_dir, char ret_key[static OPERATOR_KEY_LEN + 1])
 {
     char key[OPERATOR_KEY_LEN + 1] = {0};
-    struct buf path = {0};
-    buf_printf(&path, "%s/" KEY_FILE, run_dir);
-    buf_append_zeros(&path, 1);
-    int fd = open((char *)path.ptr, O_RDONLY | O_CLOEXEC);
-    buf_release(&path);
+    char *path;
+    ASSERT(asprintf(&path, "%s/" KEY_FILE, run_dir) >= 0);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    free(path);
     if (fd < 0)
         return false;
     bool is_whole = read(fd, key, sizeof key) == OPERATOR_KEY_LEN;

@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "common/assert.h"
+#include "common/hex.h"
 
 static long now_s(void)
 {
@@ -20,8 +21,7 @@ void sessions_add(struct sessions *sessions, const struct login *login,
 {
     unsigned char random[16];
     ASSERT(getrandom(random, sizeof random, 0) == sizeof random);
-    for (unsigned i = 0; i < sizeof random; i++)
-        snprintf(ret_token + 2 * i, 3, "%02x", random[i]);
+    hex_format(span_of(random, sizeof random), ret_token);
     pthread_mutex_lock(&sessions->lock);
     struct session *place = &sessions->list[0];
     for (unsigned i = 0; i < SESSIONS_MAX; i++) {

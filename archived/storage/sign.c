@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "common/assert.h"
+#include "common/hex.h"
 
 #define ALGORITHM "AWS4-HMAC-SHA256"
 #define DAY_LEN   8
@@ -21,8 +22,7 @@ struct hex {
 static struct hex hex_of(const uint8_t bytes[static SHA256_DIGEST_LENGTH])
 {
     struct hex hex;
-    for (size_t i = 0; i < SHA256_DIGEST_LENGTH; i++)
-        (void)snprintf(hex.text + (2 * i), 3, "%02x", bytes[i]);
+    hex_format(span_of(bytes, SHA256_DIGEST_LENGTH), hex.text);
     return hex;
 }
 

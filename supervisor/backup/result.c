@@ -8,13 +8,17 @@
 #include "common/cli/time_text.h"
 #include "common/clock.h"
 #include "common/generation.h"
+#include "common/json_line.h"
+#include "common/json_quote.h"
+#include "common/lines.h"
 #include "common/stream_name.h"
+#include "proto/resp_reply.h"
 #include "supervisor/backup/restoring.h"
-#include "supervisor/operator/json_text.h"
 
 static void print_text(const struct restore *restore, uint64_t events);
 static void print_aging(const struct schedule_count *count);
 static void print_json(const struct restore *restore, uint64_t events);
+static json_t *json_of_sequences(struct span text);
 
 void result_warn(struct restore *restore, const char *format, ...)
 {
@@ -113,44 +117,51 @@ static void print_aging(const struct schedule_count *count)
 static void print_json(const struct restore *restore, uint64_t events)
 {
     const struct meta *meta = restore->sources[0].meta;
-    struct buf out = {0};
-    buf_printf(&out, "{\"dir\":");
-    json_text_quote_any(span_str(restore->config->dir), &out);
-    buf_printf(&out,
-               ",\"events\":%" PRIu64 ",\"bucket_count\":%" PRIu64 ",\"partition_count\":%" PRIu32
-               ",\"last_sequences\":{",
-               events, restore->bucket_count, meta->partition_count);
-    /* " 4:17 20:3" becomes "4":17,"20":3. */
-    for (size_t i = 0; i < restore->sequences.len; i++) {
-        char c = (char)restore->sequences.ptr[i];
-        if (c == ' ')
-            buf_printf(&out, i > 0 ? ",\"" : "\"");
-        else
-            buf_printf(&out, c == ':' ? "\"%c" : "%c", c);
-    }
-    buf_printf(&out, "}");
-    if (restore->sources[0].is_unpacked || restore->member != NULL)
-        buf_printf(&out, ",\"generation\":\"%s\"", generation_name(restore->generation).text);
-    if (restore->schedules.waiting > 0)
-        buf_printf(&out, ",\"schedules\":%" PRIu64 ",\"schedules_due\":%" PRIu64,
-                   restore->schedules.waiting, restore->schedules.due);
-    if (restore->schedules.aging > 0)
-        buf_printf(&out, ",\"streams_with_max_age\":%" PRIu64, restore->schedules.aging);
-    if (restore->history.id != 0)
-        buf_printf(&out, ",\"shared_position\":\"%" PRIu64 "\"", restore->history.shared);
-    if (restore->partial_count > 0)
-        buf_printf(&out, ",\"partial_transactions\":%" PRIu64, restore->partial_count);
+    const struct until *until = &restore->until;
+    const bool is_unpacked = restore->sources[0].is_unpacked;
     char asked[TIME_TEXT_LEN];
-    if (restore->until.position != 0)
-        buf_printf(&out,
-                   ",\"position\":\"%" PRIu64 "\",\"undone_erasures\":%" PRIu64 ",\"until\":\"%s\"",
-                   restore->until.position, restore->until.erasure_count,
-                   time_text_print_zoned(restore->until.asked / POSITIONS_PER_MS, asked));
-    else if (restore->until.erasure_count > 0)
-        buf_printf(&out, ",\"undone_erasures\":%" PRIu64, restore->until.erasure_count);
-    if (restore->sources[0].is_unpacked || restore->until.left_out > 0)
-        buf_printf(&out, ",\"left_out\":%" PRIu64, restore->until.left_out);
-    printf("%.*s%s}\n", (int)out.len, (char *)out.ptr,
-           restore->warnings.len > 0 ? ",\"incomplete\":true" : "");
-    buf_release(&out);
+    json_t *json = json_pack("{s:o, s:I, s:I, s:I, s:o}", "dir",
+                             json_line_bytes(span_str(restore->config->dir)), "events",
+                             (json_int_t)events, "bucket_count", (json_int_t)restore->bucket_count,
+                             "partition_count", (json_int_t)meta->partition_count, "last_sequences",
+                             json_of_sequences(buf_span(&restore->sequences)));
+    if (is_unpacked || restore->member != NULL)
+        json_object_set_new(json, "generation",
+                            json_string(generation_name(restore->generation).text));
+    if (restore->schedules.waiting > 0) {
+        json_line_set_number(json, "schedules", restore->schedules.waiting);
+        json_line_set_number(json, "schedules_due", restore->schedules.due);
+    }
+    if (restore->schedules.aging > 0)
+        json_line_set_number(json, "streams_with_max_age", restore->schedules.aging);
+    if (restore->history.id != 0)
+        json_object_set_new(json, "shared_position",
+                            json_sprintf("%" PRIu64, restore->history.shared));
+    if (restore->partial_count > 0)
+        json_line_set_number(json, "partial_transactions", restore->partial_count);
+    if (until->position != 0) {
+        time_text_print_zoned(until->asked / POSITIONS_PER_MS, asked);
+        json_object_set_new(json, "position", json_sprintf("%" PRIu64, until->position));
+        json_object_set_new(json, "until", json_string(asked));
+    }
+    if (until->position != 0 || until->erasure_count > 0)
+        json_line_set_number(json, "undone_erasures", until->erasure_count);
+    if (is_unpacked || until->left_out > 0)
+        json_line_set_number(json, "left_out", until->left_out);
+    if (restore->warnings.len > 0)
+        json_object_set_new(json, "incomplete", json_true());
+    json_line_print(json);
+}
+
+/* " 4:17 20:3" becomes {"4":17,"20":3}. */
+static json_t *json_of_sequences(struct span text)
+{
+    json_t *json = json_object();
+    for (lines_take_until(&text, ' '); text.len > 0;) {
+        const struct span partition = lines_take_until(&text, ':');
+        const uint64_t sequence = resp_text_number(lines_take_until(&text, ' '));
+        json_object_setn_new(json, (const char *)partition.ptr, partition.len,
+                             json_integer((json_int_t)sequence));
+    }
+    return json;
 }

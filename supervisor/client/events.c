@@ -5,10 +5,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/json_line.h"
 #include "common/limits.h"
 #include "common/utf8.h"
 #include "supervisor/client/search.h"
-#include "supervisor/operator/json_text.h"
 
 /* The values in a row of ENAMES. */
 enum { NAME, EVENTS, BYTES, FIRST, LAST };
@@ -103,11 +103,11 @@ static void print(struct search *search, const struct named *named)
     struct buf *out = &search->out;
     const struct span name = span_of(named->name, named->len);
     if (search->json) {
-        buf_printf(out, "{\"name\":");
-        json_text_quote(name, out);
-        buf_printf(
-            out, ",\"events\":%lu,\"bytes\":%lu,\"first_timestamp\":%lu,\"last_timestamp\":%lu}\n",
-            named->events, named->bytes, named->first_ms, named->last_ms);
+        json_line_append(out, json_pack("{s:o, s:I, s:I, s:I, s:I}", "name", json_line_bytes(name),
+                                        "events", (json_int_t)named->events, "bytes",
+                                        (json_int_t)named->bytes, "first_timestamp",
+                                        (json_int_t)named->first_ms, "last_timestamp",
+                                        (json_int_t)named->last_ms));
         return;
     }
     buf_printf(out, "%12lu  ", named->events);

@@ -9,8 +9,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/cli/text.h"
 #include "common/limits.h"
-#include "common/utf8.h"
 #include "proto/pattern.h"
 #include "supervisor/client/search.h"
 #include "supervisor/operator/event_line.h"
@@ -134,13 +134,10 @@ static void tell_of_tag(struct search *search, const char *text)
 /* Prints a hint with a command, whose last word is quoted for a shell. */
 static void tell_command(const char *begin, struct span word)
 {
-    struct buf visible = {0};
-    utf8_put_visible(&visible, word);
-    fprintf(stderr, "%s '", begin);
-    for (size_t i = 0; i < visible.len; i++)
-        fprintf(stderr, visible.ptr[i] == '\'' ? "'\\%c'" : "%c", visible.ptr[i]);
-    fprintf(stderr, "'\n");
-    buf_release(&visible);
+    struct buf quoted = {0};
+    text_put_shell_word(&quoted, word, false);
+    fprintf(stderr, "%s %.*s\n", begin, (int)quoted.len, (const char *)quoted.ptr);
+    buf_release(&quoted);
 }
 
 static bool find_events(struct search *search, const char *text, const char *pattern)

@@ -8,7 +8,6 @@
 #include <unistd.h>
 
 #include "common/cli/terminal.h"
-#include "common/json_quote.h"
 #include "common/utf8.h"
 #include "proto/client/scan_reply.h"
 #include "proto/groups.h"
@@ -25,7 +24,7 @@ enum list { CONSUMERS, HELD, DELAYED, PARKED, LISTS };
 
 struct rows {
     struct table table;
-    struct buf json;
+    json_t *json, *row; /* an array, and its last object */
     uint64_t count, shown;
 };
 
@@ -76,7 +75,7 @@ int group_show_run(const struct options *options)
         print_text(&show);
     for (unsigned i = 0; i < LISTS; i++) {
         table_release(&show.lists[i].table);
-        buf_release(&show.lists[i].json);
+        json_decref(show.lists[i].json);
     }
     buf_release(&show.line);
     buf_release(&show.parked);
@@ -95,6 +94,8 @@ static void init_lists(struct show *show)
     table_init(&show->lists[DELAYED].table, held, 2, 1U);
     table_init(&show->lists[PARKED].table, parked, 6, 1U | 1U << 2 | 1U << 4 | 1U << REASON_COLUMN);
     show->lists[PARKED].table.hidden = 1U << REASON_COLUMN;
+    for (unsigned i = 0; i < LISTS; i++)
+        show->lists[i].json = json_array();
 }
 
 /* --- asking --- */
@@ -268,15 +269,16 @@ static bool add_row(struct show *show, enum list list)
     if (rows->shown == show->rows_max)
         return false;
     table_row(&rows->table);
-    buf_printf(&rows->json, rows->shown++ == 0 ? "{" : "},{");
+    rows->shown++;
+    rows->row = json_object();
+    json_array_append_new(rows->json, rows->row);
     return true;
 }
 
 static void put_text(struct rows *rows, unsigned column, const char *key, struct span text)
 {
     group_put_cell(&rows->table, column, text);
-    buf_printf(&rows->json, "%s\"%s\":", column > 0 ? "," : "", key);
-    json_text_quote_any(text, &rows->json);
+    json_object_set_new(rows->row, key, json_line_bytes(text));
 }
 
 static void put_number(struct rows *rows, unsigned column, const char *key, uint64_t number)
@@ -284,7 +286,7 @@ static void put_number(struct rows *rows, unsigned column, const char *key, uint
     char cell[24];
     snprintf(cell, sizeof cell, "%lu", number);
     table_put(&rows->table, column, cell);
-    buf_printf(&rows->json, ",\"%s\":%lu", key, number);
+    json_line_set_number(rows->row, key, number);
 }
 
 static void put_duration(struct rows *rows, unsigned column, const char *key, uint64_t ms)
@@ -292,7 +294,7 @@ static void put_duration(struct rows *rows, unsigned column, const char *key, ui
     char cell[TABLE_CELL_LEN];
     table_duration(cell, (long long)ms);
     table_put(&rows->table, column, cell);
-    buf_printf(&rows->json, ",\"%s\":%lu", key, ms);
+    json_line_set_number(rows->row, key, ms);
 }
 
 /* --- printing --- */
@@ -301,18 +303,14 @@ static void print_json(struct show *show)
 {
     static const char *const keys[LISTS] = {"consumer_list", "pending_events", "delayed_events",
                                             "parked_events"};
-    struct buf *out = &show->target.search.out;
+    json_t *json = group_line_json(buf_span(&show->line));
     bool is_truncated = false;
-    buf_printf(out, "{");
-    group_line_print_json(buf_span(&show->line), out);
     for (unsigned i = 0; i < LISTS; i++) {
-        const struct rows *rows = &show->lists[i];
-        buf_printf(out, ",\"%s\":[", keys[i]);
-        buf_append_span(out, buf_span(&rows->json));
-        buf_printf(out, rows->shown > 0 ? "}]" : "]");
-        is_truncated |= rows->shown < rows->count;
+        json_object_set(json, keys[i], show->lists[i].json);
+        is_truncated |= show->lists[i].shown < show->lists[i].count;
     }
-    buf_printf(out, ",\"truncated\":%s}\n", is_truncated ? "true" : "false");
+    json_object_set_new(json, "truncated", json_boolean(is_truncated));
+    json_line_append(&show->target.search.out, json);
 }
 
 static void print_text(struct show *show)

@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "common/json_quote.h"
 #include "common/utf8.h"
 #include "proto/groups.h"
 #include "supervisor/operator/commands.h"
@@ -15,7 +14,6 @@
 #define OWN_WORDS 4U
 
 static bool means_missing(struct span error);
-static void print_visible(const struct group_target *target, struct buf *out);
 static struct group_event take_event(struct span *reply);
 
 int group_target_open(struct group_target *target, const struct options *options, unsigned least,
@@ -74,7 +72,7 @@ bool group_target_try(struct group_target *target, const struct span words[], si
 void group_target_tell_missing(const struct group_target *target)
 {
     struct buf text = {0};
-    print_visible(target, &text);
+    group_target_print(target, &text);
     fprintf(stderr, "sierradb: there is no group %.*s; `sierradb groups` lists all\n",
             (int)text.len, (const char *)text.ptr);
     buf_release(&text);
@@ -104,14 +102,15 @@ bool group_target_walk(struct group_target *target, bool parked, group_event_tak
 
 void group_target_print(const struct group_target *target, struct buf *out)
 {
-    if (!target->search.json) {
-        print_visible(target, out);
-        return;
-    }
-    buf_printf(out, "{\"key\":");
-    json_text_quote_any(target->key, out);
-    buf_printf(out, ",\"name\":");
-    json_text_quote_any(target->name, out);
+    utf8_put_visible(out, target->name);
+    buf_printf(out, " on ");
+    utf8_put_visible(out, target->key);
+}
+
+json_t *group_target_json(const struct group_target *target)
+{
+    return json_pack("{s:o, s:o}", "key", json_line_bytes(target->key), "name",
+                     json_line_bytes(target->name));
 }
 
 struct resp_item group_reply_next(struct span *reply)
@@ -151,13 +150,6 @@ static bool means_missing(struct span error)
             return true;
     }
     return false;
-}
-
-static void print_visible(const struct group_target *target, struct buf *out)
-{
-    utf8_put_visible(out, target->name);
-    buf_printf(out, " on ");
-    utf8_put_visible(out, target->key);
 }
 
 static struct group_event take_event(struct span *reply)

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "common/cli/table.h"
+#include "common/json_line.h"
 #include "supervisor/client/search.h"
 
 #define GROUP_ID_LEN 48U
@@ -37,9 +38,10 @@ typedef bool group_event_taker(void *ctx, const struct group_event *event);
 bool group_target_walk(struct group_target *target, bool parked, group_event_taker *take,
                        void *ctx);
 
-/* Prints "billing on $ce-order", or with --json the beginning of an object with the key and the
- * name. */
+/* Prints "billing on $ce-order". */
 void group_target_print(const struct group_target *target, struct buf *out);
+/* Returns an object with the key and the name. */
+json_t *group_target_json(const struct group_target *target);
 /* Takes the next item off a reply, or returns an empty one at its end. */
 struct resp_item group_reply_next(struct span *reply);
 /* Takes INFO's section. False: buckets are missing in it, and a message went to stderr. */

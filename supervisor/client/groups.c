@@ -72,11 +72,8 @@ int groups_list_run(const struct options *options)
     if (is_complete) {
         const struct span section = group_reply_next(&reply).text;
         for (struct span rest = section; group_list_next(&rest, &line); search->rows++) {
-            if (!search->json)
-                continue;
-            buf_printf(&search->out, "{");
-            group_line_print_json(line, &search->out);
-            buf_printf(&search->out, "}\n");
+            if (search->json)
+                json_line_append(&search->out, group_line_json(line));
         }
         if (!search->json && search->rows > 0)
             print_table(section, search);
@@ -139,7 +136,7 @@ int groups_rewind_run(const struct options *options)
     struct group_target target;
     struct start start = {0};
     struct span reply;
-    uint64_t lag;
+    uint64_t lag = 0;
     /* The words are `groups rewind KEY GROUP START`. */
     if (options->words_count == 5 && !parse_start(options->words[4], &start))
         return 2;
@@ -151,15 +148,16 @@ int groups_rewind_run(const struct options *options)
                                  span_str(start.id)};
     const bool done = group_target_ask(&target, words, sizeof words / sizeof *words, &reply);
     const bool has_lag = done && ask_lag(&target, &lag);
-    if (done) {
-        group_target_print(&target, out);
-        if (target.search.json)
-            buf_printf(out, ",\"after\":\"%s\"", start.id);
-        else
-            buf_printf(out, " continues %s", start.text);
+    if (done && target.search.json) {
+        json_t *json = group_target_json(&target);
+        json_object_set_new(json, "after", json_string(start.id));
         if (has_lag)
-            buf_printf(out, target.search.json ? ",\"lag\":%lu" : "; its lag is %lu", lag);
-        buf_printf(out, target.search.json ? "}\n" : "\n");
+            json_line_set_number(json, "lag", lag);
+        json_line_append(out, json);
+    } else if (done) {
+        group_target_print(&target, out);
+        buf_printf(out, has_lag ? " continues %s; its lag is %lu\n" : " continues %s\n", start.text,
+                   lag);
     }
     search_close(&target.search);
     return done ? EXIT_SUCCESS : EXIT_FAILURE;
@@ -239,10 +237,13 @@ int groups_delete_run(const struct options *options)
     const struct span words[] = {span_str("XGROUP"), span_str("DESTROY"), target.key, target.name};
     const bool answered = group_target_ask(&target, words, 4, &reply);
     const bool done = answered && resp_text_number(group_reply_next(&reply).text) > 0;
-    if (done) {
+    if (done && target.search.json) {
+        json_t *json = group_target_json(&target);
+        json_object_set_new(json, "deleted", json_true());
+        json_line_append(&target.search.out, json);
+    } else if (done) {
         group_target_print(&target, &target.search.out);
-        buf_printf(&target.search.out,
-                   target.search.json ? ",\"deleted\":true}\n" : " is deleted\n");
+        buf_printf(&target.search.out, " is deleted\n");
     } else if (answered) {
         group_target_tell_missing(&target);
     }
@@ -363,18 +364,19 @@ static void print_released(struct group_target *target, const struct buf *ids, b
 {
     const struct group_event *events = BUF_ITEMS(struct group_event, ids);
     struct buf *out = &target->search.out;
-    const bool json = target->search.json;
-    group_target_print(target, out);
-    if (json)
-        buf_printf(out, ",\"%s\":[", skips ? "skipped" : "retried");
-    else
-        buf_printf(out, " %s %lu event%s:", skips ? "has skipped" : "retries", done,
-                   done == 1 ? "" : "s");
-    for (size_t i = 0; i < done; i++) {
-        if (json)
-            buf_printf(out, "%s\"%s\"", i > 0 ? "," : "", events[i].id);
-        else
-            buf_printf(out, " %s", events[i].id);
+    if (target->search.json) {
+        json_t *json = group_target_json(target);
+        json_t *list = json_array();
+        for (size_t i = 0; i < done; i++)
+            json_array_append_new(list, json_string(events[i].id));
+        json_object_set_new(json, skips ? "skipped" : "retried", list);
+        json_line_append(out, json);
+        return;
     }
-    buf_printf(out, json ? "]}\n" : "\n");
+    group_target_print(target, out);
+    buf_printf(out, " %s %lu event%s:", skips ? "has skipped" : "retries", done,
+               done == 1 ? "" : "s");
+    for (size_t i = 0; i < done; i++)
+        buf_printf(out, " %s", events[i].id);
+    buf_printf(out, "\n");
 }

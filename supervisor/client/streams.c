@@ -9,12 +9,12 @@
 
 #include "common/assert.h"
 #include "common/glob.h"
+#include "common/json_line.h"
 #include "common/limits.h"
 #include "common/stream_name.h"
 #include "common/utf8.h"
 #include "proto/client/scan_reply.h"
 #include "supervisor/client/search.h"
-#include "supervisor/operator/json_text.h"
 
 /* --latest prints this many streams, unless -n is given. */
 #define LATEST_USUAL 20u
@@ -123,12 +123,11 @@ static bool list_by_name(struct streams *streams)
  * may stand before it. take_matching then applies the exact pattern. */
 static void add_any_key(struct search *search, const char *pattern)
 {
-    struct buf wider = {0};
+    char *wider;
     const bool widens = pattern[0] != '*' && strlen(pattern) < STREAM_PATTERN_LEN_MAX;
-    buf_printf(&wider, "%s%s", widens ? "*" : "", pattern);
-    buf_append_zeros(&wider, 1);
-    search_add(search, "MATCH", (const char *)wider.ptr);
-    buf_release(&wider);
+    ASSERT(asprintf(&wider, "%s%s", widens ? "*" : "", pattern) >= 0);
+    search_add(search, "MATCH", wider);
+    free(wider);
 }
 
 static void take_matching(void *ctx, const struct span row[SEARCH_VALUES_MAX])
@@ -229,11 +228,10 @@ static void print(struct search *search, const struct span row[SEARCH_VALUES_MAX
     const uint64_t events = length > 0 ? length : resp_text_number(row[VERSION]) + 1;
     const uint64_t ms = resp_text_number(row[TIMESTAMP]);
     if (search->json) {
-        buf_printf(out, "{\"stream\":");
-        json_text_quote(row[STREAM], out);
-        buf_printf(out, ",\"events\":%lu,\"last_name\":", events);
-        json_text_quote(row[NAME], out);
-        buf_printf(out, ",\"last_timestamp\":%lu}\n", ms);
+        json_line_append(out,
+                         json_pack("{s:o, s:I, s:o, s:I}", "stream", json_line_bytes(row[STREAM]),
+                                   "events", (json_int_t)events, "last_name",
+                                   json_line_bytes(row[NAME]), "last_timestamp", (json_int_t)ms));
     } else {
         if (search->rows == 0)
             buf_printf(out, "%-19s  %10s  STREAM\n", "CHANGED", "EVENTS");

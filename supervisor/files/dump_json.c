@@ -15,6 +15,7 @@
 #include "bucketd/core/log/format.h"
 #include "common/assert.h"
 #include "common/event_tags.h"
+#include "common/json_line.h"
 
 static void on_put(struct dump_line *line, const char *key, struct dump_value value);
 static void on_end(struct dump_line *line, const char *layout, struct dump_line *parent);
@@ -34,24 +35,11 @@ const struct dump_printer dump_json_printer = {
 
 /* --- values --- */
 
-static json_t *value_of(struct span bytes)
-{
-    json_t *value = json_stringn(bytes.len > 0 ? (const char *)bytes.ptr : "", bytes.len);
-    if (value == NULL) {
-        struct buf hex = {0};
-        for (size_t i = 0; i < bytes.len; i++)
-            buf_printf(&hex, "%02x", bytes.ptr[i]);
-        value = json_pack("{s:s%}", "hex", (const char *)hex.ptr, hex.len);
-        buf_release(&hex);
-    }
-    return value;
-}
-
 static json_t *tags_of(struct span tags)
 {
     json_t *list = json_array();
     for (struct span tag; event_tags_next(&tags, &tag);)
-        json_array_append_new(list, value_of(tag));
+        json_array_append_new(list, json_line_bytes(tag));
     return list;
 }
 
@@ -76,7 +64,7 @@ static json_t *json_of(struct dump_value value)
         return json_stringn(uuid, sizeof uuid);
     case DUMP_WORD:
     case DUMP_BYTES:
-        return value_of(value.bytes);
+        return json_line_bytes(value.bytes);
     case DUMP_TAGS:
         return value.bytes.len > 0 ? tags_of(value.bytes) : NULL;
     case DUMP_LIST:

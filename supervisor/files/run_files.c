@@ -9,6 +9,7 @@
 #include "bucketd/core/log/event.h"
 #include "bucketd/core/runs/file.h"
 #include "bucketd/readonly/disk_read.h"
+#include "common/json_line.h"
 #include "supervisor/files/escaped.h"
 
 /* An erasure rewrites a part of a file in place, in far less time than a further read of that file
@@ -31,7 +32,6 @@ static enum err check_content(const struct verifying *verifying, const struct ru
 static bool is_emptied(const struct emptied_events *emptied, const struct event_view *event);
 static void print_header(const struct run_header *header, bool json);
 static void print_record(const struct stream_record *record, size_t stored_len, bool json);
-static void print_object(json_t *object);
 
 void emptied_events_add(struct emptied_events *emptied, uint32_t partition, uint64_t sequence)
 {
@@ -155,7 +155,7 @@ int run_files_dump(const char *path, bool json)
     if (err == ERR_NOTFOUND)
         return 0;
     if (json)
-        print_object(json_pack("{s:s, s:s}", "type", "problem", "what", err_text(err)));
+        json_line_print(json_pack("{s:s, s:s}", "type", "problem", "what", err_text(err)));
     else
         printf("DAMAGED: %s\n", err_text(err));
     return 1;
@@ -166,12 +166,12 @@ static void print_header(const struct run_header *header, bool json)
     const struct run_id *id = &header->id;
     const char *content = header->has_copies != 0 ? "events" : "addresses";
     if (json) {
-        print_object(json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:s, s:I}", "type", "run", "bucket",
-                               (json_int_t)id->bucket, "first_segment", (json_int_t)id->from,
-                               "last_segment", (json_int_t)id->to - 1, "first_hash",
-                               (json_int_t)header->hash_from, "last_hash",
-                               (json_int_t)header->hash_end - 1, "content", content, "items",
-                               (json_int_t)header->items));
+        json_line_print(json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:s, s:I}", "type", "run",
+                                  "bucket", (json_int_t)id->bucket, "first_segment",
+                                  (json_int_t)id->from, "last_segment", (json_int_t)id->to - 1,
+                                  "first_hash", (json_int_t)header->hash_from, "last_hash",
+                                  (json_int_t)header->hash_end - 1, "content", content, "items",
+                                  (json_int_t)header->items));
         return;
     }
     printf("sorted run of %s: bucket %" PRIu64 ", segments %" PRIu64 "..%" PRIu64
@@ -191,7 +191,7 @@ static void print_record(const struct stream_record *record, size_t stored_len, 
         copies += load_u32(record->stored.ptr + at) != 0;
     escaped_print(&name, record->name);
     if (json)
-        print_object(json_pack(
+        json_line_print(json_pack(
             "{s:s, s:I, s:s%, s:I, s:I, s:I, s:I, s:I, s:I}", "type", "bundle", "partition",
             (json_int_t)record->partition, "stream", name.ptr + 1, name.len - 2, "from_version",
             (json_int_t)record->begin, "next_version", (json_int_t)record->next, "trimmed_below",
@@ -204,11 +204,4 @@ static void print_record(const struct stream_record *record, size_t stored_len, 
                record->partition, (int)name.len, (const char *)name.ptr, record->begin,
                record->next, record->first, copies, record->count - copies, stored_len);
     buf_release(&name);
-}
-
-static void print_object(json_t *object)
-{
-    json_dumpf(object, stdout, JSON_COMPACT);
-    putchar('\n');
-    json_decref(object);
 }

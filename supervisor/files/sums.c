@@ -12,6 +12,7 @@
 #include <openssl/evp.h>
 
 #include "common/assert.h"
+#include "common/hex.h"
 
 #define READ_BYTES (1u << 20)
 /* A line is the sum, two spaces and the name. */
@@ -153,8 +154,7 @@ static bool sum_of(const char *dir, const char *name, const struct told *told,
     }
     int problem = errno;
     ASSERT(EVP_DigestFinal_ex(sha, digest, NULL) == 1);
-    for (unsigned i = 0; i < SUM_TEXT_SIZE / 2; i++)
-        snprintf(ret_sum + 2 * i, 3, "%02x", digest[i]);
+    hex_format(span_of(digest, SUM_TEXT_SIZE / 2), ret_sum);
     EVP_MD_CTX_free(sha);
     free(bytes);
     close(fd);

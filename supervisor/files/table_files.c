@@ -11,6 +11,7 @@
 #include "bucketd/core/tables/load.h"
 #include "bucketd/readonly/disk_read.h"
 #include "common/assert.h"
+#include "common/json_line.h"
 
 struct verifying {
     struct disk *disk;
@@ -24,7 +25,6 @@ static enum err compare_with_index(struct disk *disk, const struct table_file *f
                                    uint64_t sum);
 static void print_header(const struct table_file *file, bool json);
 static void print_entry(const struct table_id *id, const struct table_entry *entry, bool json);
-static void print_object(json_t *object);
 
 static uint64_t hash_of(const struct table_entry *entry)
 {
@@ -132,7 +132,7 @@ int table_files_dump(const char *path, bool json)
     if (err == ERR_NOTFOUND)
         return 0;
     if (json)
-        print_object(json_pack("{s:s, s:s}", "type", "problem", "what", err_text(err)));
+        json_line_print(json_pack("{s:s, s:s}", "type", "problem", "what", err_text(err)));
     else
         printf("DAMAGED: %s\n", err_text(err));
     return 1;
@@ -144,11 +144,11 @@ static void print_header(const struct table_file *file, bool json)
     const struct table_id *id = &header->id;
     const char *kind = table_kind_name(id->kind);
     if (json)
-        print_object(json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:I}", "type", "table", "kind", kind,
-                               "bucket", (json_int_t)id->bucket, "first_segment",
-                               (json_int_t)id->from, "last_segment", (json_int_t)id->to - 1,
-                               "entries", (json_int_t)header->entries, "filter_bytes",
-                               (json_int_t)table_filter_bytes(header)));
+        json_line_print(json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:I}", "type", "table", "kind",
+                                  kind, "bucket", (json_int_t)id->bucket, "first_segment",
+                                  (json_int_t)id->from, "last_segment", (json_int_t)id->to - 1,
+                                  "entries", (json_int_t)header->entries, "filter_bytes",
+                                  (json_int_t)table_filter_bytes(header)));
     else
         printf("lookup table of %s: bucket %" PRIu64 ", segments %" PRIu32 "..%" PRIu32
                ", entries %" PRIu64 ", filter bytes %" PRIu64 ", disk %016" PRIx64 "\n",
@@ -157,10 +157,10 @@ static void print_header(const struct table_file *file, bool json)
     for (uint32_t i = 0; i < table_width(id); i++) {
         const struct table_segment *segment = &file->segments[i];
         if (json)
-            print_object(json_pack("{s:s, s:I, s:I, s:I}", "type", "table_segment", "segment",
-                                   (json_int_t)id->from + i, "entries",
-                                   (json_int_t)segment->entries, "edition",
-                                   (json_int_t)segment->edition));
+            json_line_print(json_pack("{s:s, s:I, s:I, s:I}", "type", "table_segment", "segment",
+                                      (json_int_t)id->from + i, "entries",
+                                      (json_int_t)segment->entries, "edition",
+                                      (json_int_t)segment->edition));
         else
             printf("segment %" PRIu32 ": entries %" PRIu32 ", edition %08" PRIx32 "\n",
                    id->from + i, segment->entries, segment->edition);
@@ -172,17 +172,10 @@ static void print_entry(const struct table_id *id, const struct table_entry *ent
     char hash[16];
     snprintf(hash, sizeof hash, "%08" PRIx32 "%04" PRIx16, entry->hash, entry->more);
     if (json)
-        print_object(json_pack("{s:s, s:s, s:I, s:I}", "type", "table_entry", "hash", hash,
-                               "segment", (json_int_t)id->from + entry->segment, "offset",
-                               (json_int_t)entry->offset));
+        json_line_print(json_pack("{s:s, s:s, s:I, s:I}", "type", "table_entry", "hash", hash,
+                                  "segment", (json_int_t)id->from + entry->segment, "offset",
+                                  (json_int_t)entry->offset));
     else
         printf("hash %s: segment %" PRIu32 ", offset %" PRIu32 "\n", hash,
                id->from + entry->segment, entry->offset);
-}
-
-static void print_object(json_t *object)
-{
-    json_dumpf(object, stdout, JSON_COMPACT);
-    putchar('\n');
-    json_decref(object);
 }

@@ -3,12 +3,11 @@
 
 #include <stdio.h>
 
-#include "supervisor/operator/json_text.h"
+#include "common/json_line.h"
 
 static void print_lines(const struct append_batch *batch, enum line_outcome outcome,
                         const char *what);
-static void list_lines(const struct append_batch *batch, enum line_outcome outcome, bool json,
-                       struct buf *lines);
+static json_t *ranges_of(const struct append_batch *batch, enum line_outcome outcome);
 static enum line_outcome shown_outcome(const struct batch_line *line);
 static unsigned sent_count(const struct append_batch *batch);
 static uint64_t last_sent(const struct append_batch *batch);
@@ -41,46 +40,47 @@ void append_report_json(const struct append_batch *batch, const struct schedules
     uint64_t stored = batch->stored;
     for (unsigned i = 0; i < batch->count; i++)
         stored += batch->lines[i].outcome == LINE_STORED;
-    buf_printf(out, "{\"stored\":%lu", stored);
+    json_t *json = json_pack("{s:I}", "stored", (json_int_t)stored);
     if (batch->error.len == 0 && schedules->waiting.count > 0)
-        buf_printf(out, ",\"lost_timers\":%zu", schedules->waiting.count);
+        json_line_set_number(json, "lost_timers", schedules->waiting.count);
     if (batch->error.len == 0 && schedules->configured.count > 0)
-        buf_printf(out, ",\"lost_retentions\":%zu", schedules->configured.count);
+        json_line_set_number(json, "lost_retentions", schedules->configured.count);
     if (batch->error.len > 0) {
-        buf_printf(out, ",\"line\":%lu,\"error\":", batch->error_line);
-        json_text_quote_any(buf_span(&batch->error), out);
-        for (enum line_outcome outcome = LINE_STORED; outcome <= LINE_UNKNOWN; outcome++) {
-            buf_printf(out, ",\"%s\":[", names[outcome]);
-            list_lines(batch, outcome, true, out);
-            buf_printf(out, "]");
-        }
-        buf_printf(out, ",\"last_sent_line\":%lu", last_sent(batch));
+        json_line_set_number(json, "line", batch->error_line);
+        json_object_set_new(json, "error", json_line_bytes(buf_span(&batch->error)));
+        for (enum line_outcome outcome = LINE_STORED; outcome <= LINE_UNKNOWN; outcome++)
+            json_object_set_new(json, names[outcome], ranges_of(batch, outcome));
+        json_line_set_number(json, "last_sent_line", last_sent(batch));
     }
-    buf_printf(out, "}\n");
+    json_line_append(out, json);
 }
 
 /* "  stored: lines 1 to 4, 6". */
 static void print_lines(const struct append_batch *batch, enum line_outcome outcome,
                         const char *what)
 {
-    struct buf lines = {0};
-    list_lines(batch, outcome, false, &lines);
-    bool several = lines.len > 0 && memchr(lines.ptr + 1, ' ', lines.len - 1) != NULL;
-    if (lines.len > 0)
-        (void)fprintf(stderr, "  %s: line%s%.*s\n", what, several ? "s" : "", (int)lines.len,
-                      (char *)lines.ptr);
-    else if (outcome == LINE_STORED)
+    json_t *ranges = ranges_of(batch, outcome);
+    const size_t count = json_array_size(ranges);
+    for (size_t i = 0; i < count; i++) {
+        const json_t *range = json_array_get(ranges, i);
+        const json_int_t first = json_integer_value(json_array_get(range, 0));
+        const json_int_t last = json_integer_value(json_array_get(range, 1));
+        if (i == 0)
+            (void)fprintf(stderr, "  %s: line%s", what, count > 1 || first < last ? "s" : "");
+        (void)fprintf(stderr, first < last ? " %lld to %lld" : " %lld", first, last);
+        (void)fputs(i + 1 < count ? "," : "\n", stderr);
+    }
+    if (count == 0 && outcome == LINE_STORED)
         (void)fprintf(stderr, "  stored: nothing\n");
-    buf_release(&lines);
+    json_decref(ranges);
 }
 
-/* " 1 to 4, 6", or "[1,4],[6,6]". What came before the last batch is stored. */
-static void list_lines(const struct append_batch *batch, enum line_outcome outcome, bool json,
-                       struct buf *lines)
+/* Returns ranges such as [[1,4],[6,6]]. What came before the last batch is stored. */
+static json_t *ranges_of(const struct append_batch *batch, enum line_outcome outcome)
 {
+    json_t *ranges = json_array();
     uint64_t first = outcome == LINE_STORED && batch->stored_to > 0;
     uint64_t last = batch->stored_to;
-    const char *gap = "";
     const unsigned count = sent_count(batch);
     for (unsigned i = 0; i <= count; i++) {
         const struct batch_line *line = i < count ? &batch->lines[i] : NULL;
@@ -90,13 +90,11 @@ static void list_lines(const struct append_batch *batch, enum line_outcome outco
             last++;
             continue;
         }
-        if (first > 0 && json)
-            buf_printf(lines, "%s[%lu,%lu]", gap, first, last);
-        else if (first > 0)
-            buf_printf(lines, first < last ? "%s %lu to %lu" : "%s %lu", gap, first, last);
-        gap = first > 0 ? "," : gap;
+        if (first > 0)
+            json_array_append_new(ranges, json_pack("[I, I]", (json_int_t)first, (json_int_t)last));
         first = last = line != NULL ? line->number : 0;
     }
+    return ranges;
 }
 
 /* A line that the node has skipped counts as refused, so every line up to the last one sent has one

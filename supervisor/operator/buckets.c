@@ -18,6 +18,7 @@
 #include "common/clock.h"
 #include "common/config_keys.h"
 #include "common/generation.h"
+#include "common/json_line.h"
 #include "proto/split.h"
 #include "supervisor/node/control.h"
 #include "supervisor/node/meta.h"
@@ -342,9 +343,7 @@ static void print_json(struct watch *watch, const json_t *plan, bool is_serving)
     memcpy(watch->line, line, sizeof line);
     json_t *json = plan != NULL ? json_deep_copy(plan) : json_object();
     json_object_set_new(json, "serving", json_boolean(is_serving));
-    (void)json_dumpf(json, stdout, JSON_COMPACT);
-    putchar('\n');
-    json_decref(json);
+    json_line_print(json);
 }
 
 static void print_end(struct watch *watch, enum outcome outcome, const json_t *plan)

@@ -8,8 +8,9 @@
 #include <unistd.h>
 
 #include "common/address.h"
+#include "common/cli/text.h"
 #include "common/config_keys.h"
-#include "common/json_quote.h"
+#include "common/json_line.h"
 #include "common/limits.h"
 #include "common/lines.h"
 #include "supervisor/node/control.h"
@@ -73,7 +74,7 @@ static int turn_on(const struct options *options, uint64_t change, const char *t
     struct msg answer;
     const bool done = control_client_ask(client, &request, &answer);
     if (done && options_get(options, "json") != NULL)
-        printf("{\"%s\":true}\n", options->words[1]);
+        json_line_print(json_pack("{s:b}", options->words[1], true));
     else if (done)
         puts(text);
     control_client_close(client);
@@ -102,10 +103,10 @@ static int run(const struct options *options, enum node_change change)
     bool json = options_get(options, "json") != NULL;
     if (done && change == NODE_ADD)
         (json ? print_start_json : print_start)(&answer.u.change_reply);
+    else if (done && change == NODE_KEEP && json)
+        json_line_print(json_pack("{s:I, s:b}", "node", (json_int_t)node, "kept", true));
     else if (done && change == NODE_KEEP)
-        printf(json ? "{\"node\":%lu,\"kept\":true}\n"
-                    : "node %lu stays, and holds its share of the replicas\n",
-               node);
+        printf("node %lu stays, and holds its share of the replicas\n", node);
     else if (done)
         done = wait_until_empty(client, node, json);
     control_client_close(client);
@@ -114,20 +115,6 @@ static int run(const struct options *options, enum node_change change)
 }
 
 /* --- add --- */
-
-/* Prints one word, quoted for a shell if it needs that. */
-static void print_word(struct span text)
-{
-    static const char plain[] =
-        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.:-";
-    bool quoted = false;
-    for (size_t i = 0; i < text.len; i++)
-        quoted |= memchr(plain, text.ptr[i], sizeof plain - 1) == NULL;
-    printf("%s", quoted ? "'" : "");
-    for (size_t i = 0; i < text.len; i++)
-        printf(text.ptr[i] == '\'' ? "'\\%c'" : "%c", text.ptr[i]);
-    printf("%s", quoted ? "'" : "");
-}
 
 /* Writes the address at which another machine reaches this node, and returns its port. */
 static uint16_t find_address(const struct msg_change_reply *reply, char address[PEER_LEN])
@@ -144,19 +131,22 @@ static uint16_t find_address(const struct msg_change_reply *reply, char address[
 static void print_start(const struct msg_change_reply *reply)
 {
     char address[PEER_LEN];
+    struct buf words = {0};
     printf("Other nodes can join on port %u. ", find_address(reply, address));
     if (reply->secret_file.len > 0)
         printf("Copy %.*s to the new machine", (int)reply->secret_file.len,
                (const char *)reply->secret_file.ptr);
     else
         printf("Write this node's cluster.secret to a file on the new machine");
-    printf(" (as `secret`, mode 0600), and start there:\n  sierradb --peers ");
-    print_word(span_str(address));
+    text_put_shell_word(&words, span_str(address), false);
     if (!span_equal(reply->cluster, span_str(config_key_find("cluster", "name")->default_text))) {
-        printf(" --cluster-name ");
-        print_word(reply->cluster);
+        buf_printf(&words, " --cluster-name ");
+        text_put_shell_word(&words, reply->cluster, false);
     }
-    printf(" --cluster-secret-file secret -i %lu\n", reply->free_index);
+    printf(" (as `secret`, mode 0600), and start there:\n"
+           "  sierradb --peers %.*s --cluster-secret-file secret -i %lu\n",
+           (int)words.len, (const char *)words.ptr, reply->free_index);
+    buf_release(&words);
     if (reply->settings.len > 0)
         printf("A node applies only its own configuration, so set these keys there, too "
                "(-c FILE), and copy the files that they name:\n");
@@ -175,24 +165,15 @@ static void print_start(const struct msg_change_reply *reply)
 static void print_start_json(const struct msg_change_reply *reply)
 {
     char address[PEER_LEN];
-    struct buf line = {0};
+    json_t *settings = json_array();
+    json_t *file = reply->secret_file.len > 0 ? json_line_bytes(reply->secret_file) : json_null();
     find_address(reply, address);
-    buf_printf(&line, "{\"index\":%lu,\"peers\":", reply->free_index);
-    json_text_quote_any(span_str(address), &line);
-    buf_printf(&line, ",\"cluster_name\":");
-    json_text_quote_any(reply->cluster, &line);
-    buf_printf(&line, ",\"secret_file\":");
-    if (reply->secret_file.len > 0)
-        json_text_quote_any(reply->secret_file, &line);
-    else
-        buf_printf(&line, "null");
-    buf_printf(&line, ",\"shared_settings\":[");
-    for (struct span rest = reply->settings; rest.len > 0;) {
-        json_text_quote_any(lines_take(&rest), &line);
-        buf_printf(&line, "%s", rest.len > 0 ? "," : "");
-    }
-    printf("%.*s]}\n", (int)line.len, (char *)line.ptr);
-    buf_release(&line);
+    for (struct span rest = reply->settings; rest.len > 0;)
+        json_array_append_new(settings, json_line_bytes(lines_take(&rest)));
+    json_line_print(json_pack("{s:I, s:o, s:o, s:o, s:o}", "index", (json_int_t)reply->free_index,
+                              "peers", json_line_bytes(span_str(address)), "cluster_name",
+                              json_line_bytes(reply->cluster), "secret_file", file,
+                              "shared_settings", settings));
 }
 
 /* --- remove --- */
@@ -282,6 +263,7 @@ static void print_leaving(const struct leaving *leaving)
 
 static void print_leaving_json(const struct leaving *leaving)
 {
-    printf("{\"node\":%lu,\"moving_copies\":%u,\"waiting_copies\":%u,\"empty\":%s}\n",
-           leaving->node, leaving->moves, leaving->stays, leaving->empty ? "true" : "false");
+    json_line_print(json_pack("{s:I, s:i, s:i, s:b}", "node", (json_int_t)leaving->node,
+                              "moving_copies", (int)leaving->moves, "waiting_copies",
+                              (int)leaving->stays, "empty", leaving->empty));
 }

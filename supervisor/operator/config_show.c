@@ -7,8 +7,8 @@
 
 #include "common/cli/table.h"
 #include "common/cli/terminal.h"
+#include "common/json_line.h"
 #include "supervisor/node/allowance.h"
-#include "supervisor/operator/json_text.h"
 
 enum { KEY, VALUE, DEFAULT, FROM, COLUMNS };
 
@@ -17,17 +17,12 @@ static void fill(struct table *table, unsigned column, const char *text)
     table_put(table, column, text[0] != '\0' ? text : "\"\"");
 }
 
-/* One line for each key. */
-static void print_json(const struct config_shown *key, struct buf *out)
+static json_t *json_of(const struct config_shown *key)
 {
-    static const char *const names[COLUMNS] = {"key", "value", "default", "from"};
-    const char *texts[COLUMNS] = {key->name, key->value, key->default_text, key->where};
-    for (unsigned c = 0; c < COLUMNS; c++) {
-        buf_printf(out, "%s\"%s\":%s", c == 0 ? "{" : ",", names[c], texts[c] ? "" : "null");
-        if (texts[c] != NULL)
-            json_text_quote_any(span_str(texts[c]), out);
-    }
-    buf_printf(out, "}\n");
+    return json_pack("{s:s, s:o, s:o, s:o?}", "key", key->name, "value",
+                     json_line_bytes(span_str(key->value)), "default",
+                     json_line_bytes(span_str(key->default_text)), "from",
+                     key->where != NULL ? json_line_bytes(span_str(key->where)) : NULL);
 }
 
 int config_show_run(const struct options *options)
@@ -53,7 +48,7 @@ int config_show_run(const struct options *options)
     for (unsigned i = 0; config_show(&config, i, &key); i++) {
         bool is_wanted = key.where != NULL || options_get(options, "changed") == NULL;
         if (is_wanted && json) {
-            print_json(&key, &out);
+            json_line_append(&out, json_of(&key));
         } else if (is_wanted) {
             table_row(&table);
             fill(&table, KEY, key.name);

@@ -7,6 +7,7 @@
 
 #include "common/assert.h"
 #include "common/event_tags.h"
+#include "common/hex.h"
 #include "common/stream_name.h"
 #include "common/utf8.h"
 #include "proto/deletion.h"
@@ -116,8 +117,7 @@ static void print_bytes(const char *name, struct span bytes, struct buf *out)
 static void print_hex(struct span bytes, struct buf *out)
 {
     buf_append(out, "\"", 1);
-    for (size_t i = 0; i < bytes.len; i++)
-        buf_printf(out, "%02x", bytes.ptr[i]);
+    hex_append(out, bytes);
     buf_append(out, "\"", 1);
 }
 

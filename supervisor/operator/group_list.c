@@ -5,13 +5,11 @@
 #include <ctype.h>
 #include <stdlib.h>
 
-#include "common/json_quote.h"
+#include "common/cli/text.h"
 #include "common/lines.h"
-#include "common/utf8.h"
 #include "proto/resp_reply.h"
 
-static void print_json_text(struct span line, const char *field, struct buf *out);
-static void print_shell_word(struct span word, struct buf *out);
+static json_t *json_of_text(struct span line, const char *field);
 
 bool group_list_next(struct span *section, struct span *ret_line)
 {
@@ -69,25 +67,28 @@ const char *group_line_order(struct span line)
     return span_equal(group_line_field(line, "order"), span_str("stream")) ? "stream" : "key";
 }
 
-void group_line_print_json(struct span line, struct buf *out)
+json_t *group_line_json(struct span line)
 {
-    static const char *const numbers[][2] = {
-        {"consumers", ""},        {"lag", ""},           {"pending", ""},  {"delayed", ""},
-        {"parked", ""},           {"oldest_ms", ""},     {"lease", "_ms"}, {"max_deliveries", ""},
-        {"backoff_first", "_ms"}, {"backoff_max", "_ms"}};
-    const char *order = group_line_order(line);
-    print_json_text(line, "key", out);
-    buf_printf(out, ",");
-    print_json_text(line, "name", out);
+    static const struct {
+        const char *key, *field;
+    } numbers[] = {{"consumers", "consumers"},
+                   {"lag", "lag"},
+                   {"pending", "pending"},
+                   {"delayed", "delayed"},
+                   {"parked", "parked"},
+                   {"oldest_ms", "oldest_ms"},
+                   {"lease_ms", "lease"},
+                   {"max_deliveries", "max_deliveries"},
+                   {"backoff_first_ms", "backoff_first"},
+                   {"backoff_max_ms", "backoff_max"}};
+    json_t *json = json_pack("{s:o, s:o}", "key", json_of_text(line, "key"), "name",
+                             json_of_text(line, "name"));
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++)
-        buf_printf(out, ",\"%s%s\":%lu", numbers[i][0], numbers[i][1],
-                   group_line_number(line, numbers[i][0]));
-    buf_printf(out, ",\"full\":%s,", group_line_number(line, "full") != 0 ? "true" : "false");
-    print_json_text(line, "filter", out);
-    if (order != NULL)
-        buf_printf(out, ",\"order\":\"%s\"", order);
-    else
-        buf_printf(out, ",\"order\":null");
+        json_line_set_number(json, numbers[i].key, group_line_number(line, numbers[i].field));
+    json_object_update_new(
+        json, json_pack("{s:b, s:o, s:s?}", "full", group_line_number(line, "full") != 0, "filter",
+                        json_of_text(line, "filter"), "order", group_line_order(line)));
+    return json;
 }
 
 void group_word_decode(struct span word, struct buf *out)
@@ -108,38 +109,16 @@ void group_print_arguments(struct span key, struct span name, struct buf *out)
 {
     if ((key.len > 0 && key.ptr[0] == '-') || (name.len > 0 && name.ptr[0] == '-'))
         buf_printf(out, "-- "); /* else it is read as an option */
-    print_shell_word(key, out);
+    text_put_shell_word(out, key, true);
     buf_printf(out, " ");
-    print_shell_word(name, out);
+    text_put_shell_word(out, name, true);
 }
 
-static void print_json_text(struct span line, const char *field, struct buf *out)
+static json_t *json_of_text(struct span line, const char *field)
 {
     struct buf text = {0};
     group_line_text(line, field, &text);
-    buf_printf(out, "\"%s\":", field);
-    json_text_quote_any(buf_span(&text), out);
+    json_t *json = json_line_bytes(buf_span(&text));
     buf_release(&text);
-}
-
-/* A space is escaped as well, so that a line is never wrapped inside a word. */
-static void print_shell_word(struct span word, struct buf *out)
-{
-    bool is_plain = word.len > 0;
-    bool needs_escapes = !text_is_utf8(word);
-    for (size_t i = 0; i < word.len; i++) {
-        const uint8_t byte = word.ptr[i];
-        is_plain &= isalnum(byte) || (byte != '\0' && strchr("-_.:/@+", byte) != NULL);
-        needs_escapes |=
-            byte == '\'' || byte == ' ' || utf8_control_len(word.ptr + i, word.ptr + word.len) > 0;
-    }
-    buf_printf(out, "%s%s", needs_escapes ? "$" : "", is_plain ? "" : "'");
-    for (size_t i = 0; i < word.len; i++) {
-        const uint8_t byte = word.ptr[i];
-        if (needs_escapes && (byte <= ' ' || byte >= 0x7f || byte == '\'' || byte == '\\'))
-            buf_printf(out, "\\x%02x", byte);
-        else
-            buf_append(out, &byte, 1);
-    }
-    buf_printf(out, "%s", is_plain ? "" : "'");
+    return json;
 }

@@ -2,7 +2,7 @@
  * line there, whose values are percent-encoded. The module is pure. */
 #pragma once
 
-#include "common/buf.h"
+#include "common/json_line.h"
 
 /* Takes the next group off the section, or returns false at its end. *ret_line gets the group's
  * fields, such as "key=$all,name=g,lag=0". */
@@ -18,8 +18,8 @@ void group_line_text(struct span line, const char *field, struct buf *out);
 /* Returns the unit in which the group keeps events in order: "key" or "stream". Returns NULL for a
  * group on one stream, which keeps no order. */
 const char *group_line_order(struct span line);
-/* Appends the group as the members of a JSON object, without braces. Scripts rely on the keys. */
-void group_line_print_json(struct span line, struct buf *out);
+/* Returns the group as an object. Scripts rely on the keys. */
+json_t *group_line_json(struct span line);
 
 /* Appends a word of INFO or of a bucket's statistics without its percent-encoding. */
 void group_word_decode(struct span word, struct buf *out);

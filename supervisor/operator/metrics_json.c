@@ -2,13 +2,13 @@
  * node's own output, and isn't validated. */
 #include "supervisor/operator/metrics_json.h"
 
+#include "common/json_line.h"
 #include "common/lines.h"
-#include "supervisor/operator/json_text.h"
 
 #define TYPE_COMMENT "# TYPE "
 
 static void print_value(struct span line, struct span type, struct buf *out);
-static void print_labels(struct span labels, struct buf *out);
+static json_t *json_of_labels(struct span labels);
 
 void metrics_json_print(struct span text, struct buf *out)
 {
@@ -32,32 +32,34 @@ static void print_value(struct span line, struct span type, struct buf *out)
     if (space == NULL)
         return;
     struct span labels = span_of(line.ptr, (size_t)(space - line.ptr));
-    struct span value = span_of(space + 1, line.len - labels.len - 1);
-    buf_printf(out, "{\"name\":");
-    json_text_quote_any(lines_take_until(&labels, '{'), out);
-    buf_printf(out, ",\"type\":");
-    json_text_quote_any(type, out);
-    buf_printf(out, ",\"labels\":{");
-    print_labels(labels, out);
-    buf_printf(out, "},\"value\":%.*s}\n", (int)value.len, (const char *)value.ptr);
+    const char *digits = (const char *)space + 1;
+    const size_t len = line.len - labels.len - 1;
+    json_t *value = json_loadb(digits, len, JSON_DECODE_ANY, NULL);
+    if (value == NULL) /* jansson's integers have a sign. */
+        value = json_loadb(digits, len, JSON_DECODE_ANY | JSON_DECODE_INT_AS_REAL, NULL);
+    const struct span name = lines_take_until(&labels, '{');
+    json_line_append(out, json_pack("{s:o, s:o, s:o, s:o}", "name", json_line_bytes(name), "type",
+                                    json_line_bytes(type), "labels", json_of_labels(labels),
+                                    "value", value));
 }
 
 /* Converts the labels, which begin after the opening brace. */
-static void print_labels(struct span labels, struct buf *out)
+static json_t *json_of_labels(struct span labels)
 {
+    json_t *json = json_object();
     struct buf text = {0};
-    for (const char *gap = ""; labels.len > 1; gap = ",") {
-        buf_printf(out, "%s", gap);
-        json_text_quote_any(lines_take_until(&labels, '='), out);
+    while (labels.len > 1) {
+        const struct span key = lines_take_until(&labels, '=');
         size_t at = 1;
         for (text.len = 0; at < labels.len && labels.ptr[at] != '"'; at++) {
             at += labels.ptr[at] == '\\' && at + 1 < labels.len;
             buf_append(&text, labels.ptr + at, 1);
         }
-        buf_printf(out, ":");
-        json_text_quote_any(buf_span(&text), out);
+        json_object_setn_new(json, (const char *)key.ptr, key.len,
+                             json_line_bytes(buf_span(&text)));
         at = min_u64(at + 2, labels.len); /* the quote, and a comma or the brace */
         labels = span_of(labels.ptr + at, labels.len - at);
     }
     buf_release(&text);
+    return json;
 }

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "common/clock.h"
+#include "common/json_line.h"
 #include "supervisor/node/control.h"
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/metrics_json.h"
@@ -103,7 +104,8 @@ int operate_stop(const struct options *options)
     if (warning.len > 0)
         fprintf(stderr, "sierradb: warning: %.*s\n", (int)warning.len, (const char *)warning.ptr);
     if (done && options_get(options, "json") != NULL)
-        printf("{\"stopped\":true%s}\n", warning.len > 0 ? ",\"archive_incomplete\":true" : "");
+        json_line_print(json_pack("{s:b, s:o*}", "stopped", true, "archive_incomplete",
+                                  warning.len > 0 ? json_true() : NULL));
     else if (done)
         puts("stopped");
     buf_release(&warning);
@@ -158,8 +160,12 @@ static bool wait_restarted(struct control_client *client, const struct msg_resta
         bool again =
             find_process(&answer.u.status_reply, restarted, &process) && process.boot != old_boot;
         if (again && span_equal(process.state, span_str("up"))) {
-            printf(json ? "{\"name\":\"%.*s\",\"pid\":%lu}\n" : "%.*s is up again, pid %lu\n",
-                   (int)process.name.len, (const char *)process.name.ptr, process.pid);
+            if (json)
+                json_line_print(json_pack("{s:o, s:I}", "name", json_line_bytes(process.name),
+                                          "pid", (json_int_t)process.pid));
+            else
+                printf("%.*s is up again, pid %lu\n", (int)process.name.len,
+                       (const char *)process.name.ptr, process.pid);
             return true;
         }
         if (again && span_equal(process.state, span_str("down"))) {
@@ -187,8 +193,11 @@ static bool wait_reloaded(struct control_client *client, uint64_t old_boot, bool
                                 &supervisor) &&
                    supervisor.boot != old_boot &&
                    !span_equal(status->state, span_str("starting"))) {
-            printf(json ? "{\"version\":\"%.*s\"}\n" : "reloaded, version %.*s\n",
-                   (int)status->version.len, (const char *)status->version.ptr);
+            if (json)
+                json_line_print(json_pack("{s:o}", "version", json_line_bytes(status->version)));
+            else
+                printf("reloaded, version %.*s\n", (int)status->version.len,
+                       (const char *)status->version.ptr);
             return true;
         }
         usleep(POLL_MS * 1000);

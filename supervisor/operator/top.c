@@ -13,6 +13,7 @@
 #include "common/cli/terminal.h"
 #include "common/clock.h"
 #include "common/histogram.h"
+#include "common/json_line.h"
 #include "supervisor/operator/answer_json.h"
 #include "supervisor/operator/control_client.h"
 #include "supervisor/operator/parked_notes.h"
@@ -192,8 +193,7 @@ static bool show(const struct options *options, struct control_client *client, j
     parked_notes_set_own(status, &answer.u.status_reply);
     compare(status, before);
     if (options_get(options, "json") != NULL) {
-        json_dumpf(status, stdout, JSON_COMPACT);
-        printf("\n");
+        json_line_print(json_incref(status));
     } else {
         status_print(status, terminal_columns(STDOUT_FILENO), &table);
         if (isatty(STDOUT_FILENO))

@@ -134,7 +134,8 @@ def test_a_return_within_an_event_ends_no_line(node: Node, client: resp.Client, 
 
 
 @pytest.mark.parametrize("size", [0, 300_000], ids=["short", "long"])
-@pytest.mark.parametrize("encoding", ["latin-1", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"])
+@pytest.mark.parametrize("encoding", ["latin-1", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le",
+                                      "utf-32-be"])
 def test_other_encodings_are_named(node: Node, client: resp.Client, name: str, encoding: str, size: int) -> None:
     text = f'{{"name":"Grüner Tee","payload":"{"x" * size}"}}\r\n' * 2
     done = run(BINARY, "-d", node.dir, "append", name, input=text.encode(encoding), text=False)

@@ -65,7 +65,7 @@ def test_find(shop: Node) -> None:
     assert numbers(shop, "find", "--tag", "by:5", "--tag", "by:3") == list(range(105, -1, -15))
     assert numbers(shop, "find", "1", "--tag", "by:5", "--stream", "cart-[13]", "-n", "2") == [115, 15]
     assert operate(shop, "find", "--tag", "by", check=False).stderr == "There is no such event.\n"
-    for text, hint in ("by:5", "This is also a tag. Its events: sierradb find --tag 'by:5'\n"), ("by", ""), (",", ""):
+    for text, hint in ("by:5", "This is also a tag. Its events: sierradb find --tag by:5\n"), ("by", ""), (",", ""):
         assert operate(shop, "find", text, check=False).stderr == hint + "There is no such event.\n"
     [event] = events(shop, "find", "--tag", "by:2,by:3,by:5", "-n", "1")
     assert event["tags"] == tags_of(90) and events(shop, "find", event["id"]) == [event]
