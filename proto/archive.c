@@ -1,7 +1,6 @@
 /* Draws conclusions about the archive and about erasures from the nodes' reports. */
 #include "proto/archive.h"
 
-#include "proto/node_version.h"
 
 const char *archive_wait_text(uint64_t waits)
 {
@@ -158,11 +157,10 @@ bool archive_find_peer(const struct msg_cluster_reply *cluster, struct rec_repor
     return nearest != 0;
 }
 
-/* A netd that has just started has no note yet, so nobody knows whether its node has an archive.
- * Versions before 0.6 send none if they have no archive. */
+/* A netd that has just started has no note yet, so nobody knows whether its node has an archive. */
 static bool is_note_pending(const struct rec_report_node *node)
 {
-    return node->alive && node->note.len == 0 && !node_is_older(node, "0.6");
+    return node->alive && node->note.len == 0;
 }
 
 /* A replica's report from before it became unreachable is ignored, because it may come back with

@@ -70,31 +70,20 @@ void life_hold_signals(bool holds)
     sigprocmask(holds ? SIG_BLOCK : SIG_UNBLOCK, &signals, NULL);
 }
 
-/* Executes the program of a reload. Versions up to 0.6.0 would never unblock SIGUSR2, so it is
- * ignored instead. The new program reads its settings later, and so serves such a request too. */
-static void exec_for_reload(const struct node *node)
-{
-    sigset_t signals;
-    sigemptyset(&signals);
-    sigaddset(&signals, SIGUSR2);
-    (void)signal(SIGUSR2, SIG_IGN);
-    sigprocmask(SIG_UNBLOCK, &signals, NULL);
-    execv(node->reload.program, node->launch.argv);
-    log_warn(&node->log, "node.program_unusable",
-             "program=\"%s\" error=\"%s\" effect=\"the running version starts again\"",
-             node->reload.program, strerror(errno));
-}
-
 /* The process id stays, so a container or a service manager goes on watching this node. */
 static _Noreturn void start_again(struct node *node, uint64_t now_ms)
 {
     const char *program = node->reload.has_passed ? node->reload.program : NULL;
     log_info(&node->log, "node.starting_again", "program=\"%s\" stop_ms=%lu",
              program != NULL ? program : LAUNCH_RUNNING_PROGRAM, now_ms - node->stop_ms);
-    if (program != NULL)
-        exec_for_reload(node);
-    else if (node->reload.is_wanted || node->reload.trial != NULL)
+    if (program != NULL) {
+        execv(program, node->launch.argv);
+        log_warn(&node->log, "node.program_unusable",
+                 "program=\"%s\" error=\"%s\" effect=\"the running version starts again\"", program,
+                 strerror(errno));
+    } else if (node->reload.is_wanted || node->reload.trial != NULL) {
         (void)raise(SIGUSR2); /* The signal stays pending across the exec. */
+    }
     launch_restart(&node->launch, node->config);
     log_error(&node->log, "node.not_reloaded", "error=\"%s\"", strerror(errno));
     _exit(EXIT_FAILURE);

@@ -31,6 +31,16 @@ static const struct {
     {{.holds_unknown = 1}, {.bucket = 0}, "waits: node 1 is unreachable"},
 };
 
+/* Packs a node whose note says that it has no archive. */
+static void pack_node(struct buf *nodes, struct rec_report_node node)
+{
+    struct buf note = {0};
+    rec_pack_gossip_note(&note, &(struct rec_gossip_note){0});
+    node.note = buf_span(&note);
+    rec_pack_report_node(nodes, &node);
+    buf_release(&note);
+}
+
 START_TEST(every_copy_counts)
 {
     const struct deletion_event event = {
@@ -44,8 +54,8 @@ START_TEST(every_copy_counts)
     struct buf text = {0};
     json_t *rows = json_array();
     node.node = replica.node = 1;
-    rec_pack_report_node(&nodes, &(struct rec_report_node){.alive = true});
-    rec_pack_report_node(&nodes, &node);
+    pack_node(&nodes, (struct rec_report_node){.alive = true});
+    pack_node(&nodes, node);
     rec_pack_report_replica(
         &replicas, &(struct rec_report_replica){.bucket = 1, .alive = true, .erased_idx = 900});
     rec_pack_report_replica(&replicas, &replica);
@@ -66,14 +76,13 @@ END_TEST
 /* Node 1 has carried out the erasure, or has no replica. Only its note tells whether it has an
  * archive, and a netd that has just started has none. */
 static const struct {
-    const char *version;
     bool is_alive, has_note, has_replica;
     const char *state;
 } notes[] = {
-    {"0.7.0", true, true, true, "gone"},    {"0.7.0", true, false, true, "waits"},
-    {"0.7.0", true, false, false, "waits"}, {"0.6.0", true, false, true, "waits"},
-    {"0.10.0", true, false, true, "waits"}, {"0.5.0", true, false, true, "gone"},
-    {"0.7.0", false, false, false, "gone"},
+    {true, true, true, "gone"},
+    {true, false, true, "waits"},
+    {true, false, false, "waits"},
+    {false, false, false, "gone"},
 };
 
 START_TEST(a_missing_note_is_no_proof_that_there_is_no_archive)
@@ -84,10 +93,9 @@ START_TEST(a_missing_note_is_no_proof_that_there_is_no_archive)
     json_t *row = json_pack("{s:i, s:i, s:i}", "partition", 0, "entry", 812, "erased_below", 1);
     if (notes[_i].has_note)
         rec_pack_gossip_note(&note, &(struct rec_gossip_note){0});
-    rec_pack_report_node(&nodes, &(struct rec_report_node){.alive = true});
+    pack_node(&nodes, (struct rec_report_node){.alive = true});
     rec_pack_report_node(&nodes, &(struct rec_report_node){.node = 1,
                                                            .alive = notes[_i].is_alive,
-                                                           .version = span_str(notes[_i].version),
                                                            .note = buf_span(&note)});
     for (uint64_t node = 0; node <= notes[_i].has_replica; node++)
         rec_pack_report_replica(&replicas, &(struct rec_report_replica){
@@ -164,8 +172,8 @@ START_TEST(an_inherited_erasure_waits_for_the_other_buckets)
     struct buf replicas = {0};
     struct buf text = {0};
     json_t *row = json_pack("{s:i, s:i, s:i}", "partition", 3, "entry", 812, "erased_below", 1);
-    rec_pack_report_node(&nodes, &(struct rec_report_node){.alive = true});
-    rec_pack_report_node(&nodes, &siblings[_i].node);
+    pack_node(&nodes, (struct rec_report_node){.alive = true});
+    pack_node(&nodes, siblings[_i].node);
     rec_pack_report_replica(&replicas,
                             &(struct rec_report_replica){.bucket = 1,
                                                          .alive = true,
