@@ -45,7 +45,7 @@ def test_a_wrong_users_file_is_refused(tmp_path):
     assert f"network.users_file: {path}: No such file" in refusal(tmp_path / "data", config)
     for text, mode, why in ((OPEN + "usr shop on >pw\n", 0o600, "line 2: expected `user`"),
                             (OPEN + "user shop on >pw +xad\n", 0o600, "no such command here: +xad"),
-                            ((OPEN + "usr\n").encode("utf-16"), 0o600, "line 2: expected `user`"),
+                            ((OPEN + "usr\n").encode("utf-16"), 0o600, "iconv"),
                             (OPEN, 0o644, "chmod 600")):
         write(path, text, mode)
         assert why in refusal(tmp_path / "data", config)
