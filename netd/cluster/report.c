@@ -279,7 +279,6 @@ static void view_peer(const struct cluster *cluster, const struct peer_info *inf
     node->refusal = info->refusal;
     node->version = info->version;
     node->alive = info->alive;
-    node->plain = info->plain;
     node->boot = info->boot;
     node->age_ms = info->age_ms;
     node->since_ms = now - max_u64(info->changed_ms, cluster->started_ms);

@@ -8,12 +8,10 @@
  * address is trusted: a connection counts only after the handshake has proved the node.
  *
  * If the node at an address refuses the handshake, it is asked who it is, because it may be another
- * node of this cluster. Older releases refuse that question too. They are dialled as one of the
- * missing nodes, a different one in each pass. */
+ * node of this cluster. */
 #include "netd/peers/wire_internal.h"
 
 static void add_address(struct dial *dial, const struct sockaddr_storage *address);
-static bool is_in_use(const struct peer_wire *wire, const struct sockaddr_storage *address);
 static unsigned find(const struct sockaddr_storage *list, unsigned count,
                      const struct sockaddr_storage *address);
 
@@ -96,30 +94,14 @@ void addresses_on_proven(struct dial *dial)
         dial->heard[dial->heard_count++] = *addresses_current(dial);
 }
 
-uint32_t addresses_expect_next(struct dial *dial, uint32_t refused)
-{
-    const struct peer_wire *wire = dial->wire;
-    if (is_in_use(wire, addresses_current(dial)))
-        return PEER_NOBODY;
-    if (refused != PEER_WHO)
-        return refused == dial->node && !dial->is_seed ? PEER_WHO : PEER_NOBODY;
-    for (uint32_t i = 0; i < wire->node_count; i++) {
-        const struct dial *other = &wire->dials[dial->guess++ % wire->node_count];
-        if (other != dial && other->wire != NULL && other->state != DIAL_CONNECTED)
-            return other->node;
-    }
-    return PEER_NOBODY;
-}
-
 static void add_address(struct dial *dial, const struct sockaddr_storage *address)
 {
     if (find(dial->addresses, dial->address_count, address) == dial->address_count &&
-        !(dial->is_seed && is_in_use(dial->wire, address)))
+        !(dial->is_seed && addresses_is_in_use(dial->wire, address)))
         dial->addresses[dial->address_count++] = *address;
 }
 
-/* Whether a connection to some node uses this address, so that nobody needs to ask who is there. */
-static bool is_in_use(const struct peer_wire *wire, const struct sockaddr_storage *address)
+bool addresses_is_in_use(const struct peer_wire *wire, const struct sockaddr_storage *address)
 {
     char text[ADDRESS_TEXT_LEN];
     address_print((const struct sockaddr *)address, true, text);

@@ -42,12 +42,6 @@ void peers_begin_session(struct peer_node *node, const struct msg_peer_hello *he
     log_info(peers->log, "peer.up", "node=%u name=\"%.*s\" boot=%lu version=\"%.*s\"", node->node,
              (int)node->name.len, (char *)node->name.ptr, node->boot, (int)node->version_len,
              node->version);
-    if (!node->session.tls)
-        log_warn(peers->log, "peer.not_encrypted",
-                 "node=%u name=\"%.*s\" explanation=\"it runs %.*s, which knows no encryption "
-                 "between nodes: upgrade it\"",
-                 node->node, (int)node->name.len, (char *)node->name.ptr, (int)node->version_len,
-                 node->version);
     peers->callbacks.on_node(peers->callbacks.ctx, node->node, node->boot, true);
 }
 

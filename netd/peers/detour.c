@@ -37,11 +37,10 @@ static void probe(struct peer_node *node, uint64_t now_ms);
 static struct peer_node *find_third(const struct peer_node *node);
 static void post(struct peer_node *neighbour, const struct msg_detour *detour);
 
-/* Detours have no detours, and an older program would take their parts for those of other items. */
+/* Detours have no detours. */
 bool detour_is_neighbour(const struct peer_node *node)
 {
-    return node->has_told && node->knows_detours && node->detour.through == NULL &&
-           node->session.tls;
+    return node->has_told && node->detour.through == NULL;
 }
 
 static bool leads_to(const struct peer_node *third, const struct peer_node *node)
@@ -83,11 +82,6 @@ bool way_is_ready(const struct peer_node *node)
     return detour->sent - detour->confirmed < WINDOW_BYTES;
 }
 
-bool way_is_tls(const struct peer_node *node)
-{
-    return node->detour.through != NULL || peer_wire_is_tls(node->peers->wire, node->node);
-}
-
 uint8_t *way_room(struct peer_node *node, size_t len)
 {
     if (node->detour.through == NULL)
@@ -126,8 +120,7 @@ static void post(struct peer_node *neighbour, const struct msg_detour *detour)
 bool detour_take(struct peer_node *neighbour, const struct msg_detour *detour)
 {
     struct peers *peers = neighbour->peers;
-    if (detour->from >= peers->node_count || detour->to >= peers->node_count ||
-        !neighbour->session.tls)
+    if (detour->from >= peers->node_count || detour->to >= peers->node_count)
         return false;
     if (detour->to != peers->own.node) {
         if (detour->from == neighbour->node)
@@ -288,8 +281,7 @@ static void send_probe(struct peer_node *node, uint64_t now_ms)
     static const uint8_t filler[PROBE_BYTES];
     struct peer_wire *wire = node->peers->wire;
     struct probes *probes = &node->detour.probes;
-    while (probes->frames < PROBE_FRAMES && peer_wire_ready(wire, node->node) &&
-           peer_wire_is_tls(wire, node->node)) {
+    while (probes->frames < PROBE_FRAMES && peer_wire_ready(wire, node->node)) {
         const struct span body =
             span_of(filler, ++probes->frames == PROBE_FRAMES ? PROBE_BYTES : 1);
         uint8_t *room = peer_wire_room(wire, node->node, peer_frame_bytes_max(body.len));
@@ -301,8 +293,7 @@ static void send_probe(struct peer_node *node, uint64_t now_ms)
 }
 
 /* Sends or judges the probe of the direct link. A direct session is probed only if a third node
- * could take over: otherwise small messages that pass are better than none. `told` is 0 from a
- * program that knows no probes, for which a new connection is proof enough. */
+ * could take over: otherwise small messages that pass are better than none. */
 static void probe(struct peer_node *node, uint64_t now_ms)
 {
     struct detour *detour = &node->detour;
@@ -310,14 +301,14 @@ static void probe(struct peer_node *node, uint64_t now_ms)
     if (!node->has_told)
         return;
     if (detour->through == NULL) {
-        if (probes->told != 0 && probes->frames < PROBE_FRAMES && detour->breaks > 0 &&
-            is_young(node, now_ms) && find_third(node) != NULL)
+        if (probes->frames < PROBE_FRAMES && detour->breaks > 0 && is_young(node, now_ms) &&
+            find_third(node) != NULL)
             send_probe(node, now_ms);
         return;
     }
     if (!detour->is_dialled || detour->is_proven)
         return;
-    if (probes->told == 0 || (probes->frames == PROBE_FRAMES && probes->told == probes->number))
+    if (probes->frames == PROBE_FRAMES && probes->told == probes->number)
         detour->is_proven = node->gossip_due = true;
     else if (probes->frames > 0 && now_ms >= probes->sent_ms + probe_ms(node))
         peer_wire_redial(node->peers->wire, node->node);

@@ -7,8 +7,7 @@
  * proves nothing:
  * - A direct session that follows a broken one is tested with a probe, which is a large frame. If
  *   it breaks too, a detour is tried first.
- * - A detour ends when each node has made a new connection, and its probe has arrived. With a
- *   program that knows no probes, the connection has to do.
+ * - A detour ends when each node has made a new connection, and its probe has arrived.
  *
  * The third node carries frames as items of its own sessions, so TLS protects each hop. It stores
  * at most one window of them for each pair of nodes. */
@@ -65,9 +64,8 @@ static inline void node_set_put(struct node_set *set, uint32_t node, bool is_in)
     set->bits[node / 8] = (uint8_t)(is_in ? others | bit : others);
 }
 
-/* The next four work like their counterparts in wire.h, on whichever way is in use. */
+/* The next three work like their counterparts in wire.h, on whichever way is in use. */
 bool way_is_ready(const struct peer_node *node);
-bool way_is_tls(const struct peer_node *node);
 uint8_t *way_room(struct peer_node *node, size_t len);
 void way_send(struct peer_node *node, size_t len, bool later);
 
@@ -79,7 +77,7 @@ void detour_follow(struct peer_node *node, struct peer_node *through);
 bool detour_avoids(const struct peer_node *node, uint64_t boot);
 /* Whether the node's session is direct, and those before it kept breaking. */
 bool detour_is_unstable(const struct peer_node *node);
-/* Takes a frame with PEER_PROBE that has come by TLS from that node. */
+/* Takes a frame with PEER_PROBE that has come directly from that node. */
 void detour_on_probe(struct peer_node *node, struct peer_source *source,
                      const struct peer_head *head);
 /* A session has begun or ended. */

@@ -20,9 +20,7 @@
 #define RESOLVE_MS   500u
 #define WARN_MS      60000u
 #define WARNINGS_MAX 3u /* of all names in that time: many of them mostly have one cause */
-/* A node answers a hello on the connection that it came by: so soon, or it isn't there. */
-#define VOUCH_MS 3000u
-/* Then it may have to find us first, which takes a round of its own. */
+/* A node that was reached may have to find us first, which takes a round of its own. */
 #define PATIENCE_MS  30000u
 #define LENGTH_BYTES 4u
 
@@ -35,16 +33,11 @@ static void warn_of_name(struct dial *dial, const char *error);
 static void connect_next(struct dial *dial);
 static void on_connect(uv_connect_t *request, int status);
 static void connected(struct dial *dial);
-static void vouched(struct dial *dial);
 static void allocate(uv_handle_t *handle, size_t suggested, uv_buf_t *ret_buf);
 static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf);
-static void on_vouch(struct dial *dial, ssize_t len);
-static void on_sealed(struct dial *dial, ssize_t len);
 static void prove(struct dial *dial, struct span bytes);
 static void on_found(struct dial *dial, uint32_t node);
 static void on_denied(struct dial *dial, enum peer_refusal refusal);
-static bool expects_own_node(const struct dial *dial);
-static void try_again(struct dial *dial);
 static void on_written(uv_write_t *request, int status);
 static void hang_up(struct dial *dial);
 static void on_closed(uv_handle_t *handle);
@@ -57,7 +50,6 @@ void dial_init(struct dial *dial, struct peer_wire *wire, uint32_t node, bool is
                           .node = node,
                           .is_seed = is_seed,
                           .expected = is_seed ? PEER_WHO : node,
-                          .guess = node,
                           .connected_ms = uv_now(wire->loop)};
     dial->resolve.data = dial->tcp.data = dial->connect.data = dial->write.data = dial;
 }
@@ -107,7 +99,7 @@ void dial_tick(struct dial *dial, uint64_t now_ms)
             begin_round(dial);
         return;
     case DIAL_CONNECTED:
-        if (dial->unwanted || (dial->tls == NULL && dial->wire->tls_only))
+        if (dial->unwanted)
             hang_up(dial);
         return;
     case DIAL_CLOSING:
@@ -154,7 +146,7 @@ static bool is_away(const struct dial *dial)
 static void begin_round(struct dial *dial)
 {
     addresses_collect(dial);
-    dial->late = dial->plain = false;
+    dial->late = false;
     dial->expected = dial->is_seed ? PEER_WHO : dial->node;
     if (dial->address_count > 0)
         connect_next(dial);
@@ -278,10 +270,6 @@ static void on_connect(uv_connect_t *request, int status)
             wire->callbacks.on_refused(wire->callbacks.ctx, dial->node);
         return;
     }
-    if (dial->plain) {
-        connected(dial);
-        return;
-    }
     enter(dial, DIAL_PROVING);
     dial->tls = peer_tls_dial(wire->keys, dial->expected, dial->secret);
     prove(dial, (struct span){0});
@@ -296,72 +284,25 @@ static void connected(struct dial *dial)
     wire->callbacks.on_connected(wire->callbacks.ctx, dial->node);
 }
 
-/* The node itself has answered on the connection. */
-static void vouched(struct dial *dial)
+static void allocate(uv_handle_t *handle, size_t, uv_buf_t *ret_buf)
 {
-    dial->vouched = true;
-    if (dial->patient_until_ms == 0)
-        dial->patient_until_ms = uv_now(dial->wire->loop) + PATIENCE_MS;
-}
-
-static void allocate(uv_handle_t *handle, size_t suggested, uv_buf_t *ret_buf)
-{
-    (void)suggested;
     struct dial *dial = handle->data;
-    if (dial->tls != NULL) {
-        *ret_buf = uv_buf_init((char *)dial->wire->sealed, sizeof dial->wire->sealed);
-        return;
-    }
-    ASSERT(dial->vouch_len < sizeof dial->vouch);
-    *ret_buf = uv_buf_init((char *)dial->vouch + dial->vouch_len,
-                           (unsigned)(sizeof dial->vouch - dial->vouch_len));
+    *ret_buf = uv_buf_init((char *)dial->wire->sealed, sizeof dial->wire->sealed);
 }
 
-static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
+static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *)
 {
-    (void)buf;
     struct dial *dial = stream->data;
-    if (dial->tls != NULL)
-        on_sealed(dial, len);
-    else
-        on_vouch(dial, len);
-}
-
-/* Nothing comes this way but one answer, and the connection's end. */
-static void on_vouch(struct dial *dial, ssize_t len)
-{
-    struct peer_wire *wire = dial->wire;
-    if (len > 0)
-        dial->vouch_len += (size_t)len;
-    if (len < 0 || dial->vouch_len > PEER_VOUCH_BYTES) {
+    if (len > 0) {
+        prove(dial, span_of(dial->wire->sealed, (size_t)len));
+    } else if (len < 0) {
+        if (dial->state == DIAL_PROVING)
+            pause_longer(dial);
         hang_up(dial);
-    } else if (len > 0 && dial->vouch_len == PEER_VOUCH_BYTES && !wire->closing) {
-        if (wire->callbacks.on_vouch(wire->callbacks.ctx, dial->node, dial->vouch))
-            vouched(dial);
     }
 }
 
 /* --- TLS --- */
-
-static void on_sealed(struct dial *dial, ssize_t len)
-{
-    bool proving = dial->state == DIAL_PROVING;
-    if (len > 0) {
-        dial->answered = true;
-        prove(dial, span_of(dial->wire->sealed, (size_t)len));
-    } else if (len < 0) {
-        /* A program that knows no TLS takes its first bytes for a length that can't be right. */
-        bool old = proving && !dial->answered && expects_own_node(dial) &&
-                   (len == UV_EOF || len == UV_ECONNRESET);
-        if (proving)
-            pause_longer(dial);
-        hang_up(dial);
-        if (old && !dial->wire->tls_only) {
-            try_again(dial);
-            dial->plain = true;
-        }
-    }
-}
 
 /* Takes what came back: the other half of the handshake, and the node's index if PEER_WHO has asked
  * for it. After that nothing comes but its end. */
@@ -385,8 +326,7 @@ static void prove(struct dial *dial, struct span bytes)
     } else if (!good) {
         hang_up(dial);
         dial->secret = 0;
-    } else if (proved && expects_own_node(dial)) {
-        vouched(dial);
+    } else if (proved && dial->expected != PEER_WHO) {
         connected(dial);
     } else if (proved) {
         on_found(dial, node);
@@ -406,50 +346,25 @@ static void on_found(struct dial *dial, uint32_t node)
         callbacks->on_found(callbacks->ctx, node, address);
 }
 
-/* The address is tried with each secret, and then as that of another node. */
+/* The address is tried with each secret, and then asked who is there. Each of these tries follows
+ * without a pause. */
 static void on_denied(struct dial *dial, enum peer_refusal refusal)
 {
     const struct peer_wire *wire = dial->wire;
-    uint32_t expected = dial->expected;
+    const uint32_t expected = dial->expected;
     dial->secret = (dial->secret + 1) % peer_tls_secrets(wire->keys);
-    if (dial->secret == 0 && expects_own_node(dial))
-        wire->callbacks.on_denied(wire->callbacks.ctx, dial->address, dial->node, refusal);
-    if (dial->secret == 0)
-        expected = addresses_expect_next(dial, expected);
+    const bool is_unproven = dial->secret == 0 && expected != PEER_WHO;
+    if (is_unproven)
+        wire->callbacks.on_denied(wire->callbacks.ctx, dial->address, dial->node, refusal,
+                                  (struct span){0});
+    const bool asks = is_unproven && !addresses_is_in_use(wire, addresses_current(dial));
     pause_longer(dial);
     hang_up(dial);
-    if (expected != PEER_NOBODY) {
-        dial->expected = expected;
-        try_again(dial);
+    if (dial->secret != 0 || asks) {
+        dial->expected = asks ? PEER_WHO : expected;
+        dial->address_next--;
+        dial->is_retry = true;
     }
-}
-
-static bool expects_own_node(const struct dial *dial)
-{
-    return !dial->is_seed && dial->expected == dial->node;
-}
-
-/* The same address, at once; after hang_up. */
-static void try_again(struct dial *dial)
-{
-    dial->address_next--;
-    dial->is_retry = true;
-}
-
-void peer_wire_tls_only(struct peer_wire *wire)
-{
-    wire->tls_only = true;
-}
-
-bool peer_wire_is_tls(const struct peer_wire *wire, uint32_t node)
-{
-    return wire->dials[node].tls != NULL;
-}
-
-void peer_wire_demand_tls(struct peer_wire *wire, uint32_t node)
-{
-    struct dial *dial = &wire->dials[node];
-    dial->unwanted = dial->state == DIAL_CONNECTED && dial->tls == NULL;
 }
 
 /* --- The right address --- */
@@ -461,13 +376,13 @@ const struct sockaddr *peer_wire_judge(struct peer_wire *wire, uint32_t node, bo
     if (dial->state != DIAL_CONNECTED || dial->proven)
         return NULL;
     bool hinted = peer_wire_by_hint(wire, node);
-    dial->proven = alive && (dial->vouched || !hinted);
+    dial->proven = alive;
     if (dial->proven) {
         addresses_on_proven(dial);
         return hinted ? (const struct sockaddr *)addresses_current(dial) : NULL;
     }
-    uint64_t until_ms = dial->vouched ? dial->patient_until_ms : dial->since_ms + VOUCH_MS;
-    if ((wire->callbacks.hints != NULL || peer_wire_by_heard(wire, node)) && now_ms >= until_ms) {
+    if ((wire->callbacks.hints != NULL || peer_wire_by_heard(wire, node)) &&
+        now_ms - dial->since_ms >= PATIENCE_MS) {
         log_debug(wire->log, "peer.doubted", "node=%u address=\"%s\"", node, dial->address);
         hang_up(dial);
     }
@@ -482,14 +397,6 @@ static void hang_up(struct dial *dial)
         return;
     struct peer_wire *wire = dial->wire;
     bool was_connected = dial->state == DIAL_CONNECTED;
-    /* If another machine answers at this address, the next address is tried. But a node may also
-     * close a plain connection because it can't prove yet who we are. */
-    bool again = dial->tls == NULL && !dial->proven && dial->vouched &&
-                 uv_now(wire->loop) < dial->patient_until_ms;
-    if (again)
-        dial->address_next--;
-    else
-        dial->patient_until_ms = 0;
     if (dial->proven)
         dial->address_next = dial->address_count;
     /* A connection that has lasted is made again at once. One that hasn't is tried less and less
@@ -500,8 +407,7 @@ static void hang_up(struct dial *dial)
         pause_longer(dial);
     if (was_connected)
         dial->connected_ms = uv_now(wire->loop);
-    dial->proven = dial->vouched = dial->answered = dial->plain = dial->unwanted = false;
-    dial->vouch_len = 0;
+    dial->proven = dial->unwanted = false;
     dial->expected = dial->is_seed ? PEER_WHO : dial->node;
     enter(dial, DIAL_CLOSING);
     dial->address[0] = '\0';
@@ -544,13 +450,9 @@ void peer_wire_send(struct peer_wire *wire, uint32_t node, size_t len, bool late
     ASSERT(peer_wire_ready(wire, node) && LENGTH_BYTES + len <= dial->out.cap);
     store_u32(dial->out.ptr, (uint32_t)len);
     dial->out.len = LENGTH_BYTES + len;
-    const struct buf *out = &dial->out;
-    if (dial->tls != NULL) {
-        dial->sealed.len = 0;
-        peer_tls_give(dial->tls, buf_span(&dial->out), &dial->sealed);
-        out = &dial->sealed;
-    }
-    uv_buf_t rest = uv_buf_init((char *)out->ptr, (unsigned)out->len);
+    dial->sealed.len = 0;
+    peer_tls_give(dial->tls, buf_span(&dial->out), &dial->sealed);
+    uv_buf_t rest = uv_buf_init((char *)dial->sealed.ptr, (unsigned)dial->sealed.len);
     if (!later) {
         int written = uv_try_write((uv_stream_t *)&dial->tcp, &rest, 1);
         if (written > 0) {

@@ -1,24 +1,14 @@
-/* Frames between nodes: OpenSSL's HMAC-SHA256, lz4's blocks, and bounds. */
+/* Frames between nodes: heads, lz4's blocks, and bounds. */
 #include "netd/peers/frame.h"
 
 #include <lz4.h>
-#include <openssl/core_names.h>
-#include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
-#include <stdlib.h>
 
 #include "common/assert.h"
 
 #define MAGIC 0x50424453u /* "SDBP" */
-#define KEY_BYTES 32u
 
-struct peer_key {
-    EVP_MAC_CTX *ctx;
-};
-
-static void derive(struct span secret, const char *label, struct span context,
-                   uint8_t ret_key[static KEY_BYTES]);
 static void write_head(const struct peer_head *head, uint8_t *to);
 
 static const char *const refusal_names[PEER_REFUSAL_COUNT] = {
@@ -40,7 +30,6 @@ static const char *const refusal_names[PEER_REFUSAL_COUNT] = {
     [PEER_REFUSED_BODY] = "body",
     [PEER_REFUSED_SETTINGS] = "settings",
     [PEER_REFUSED_TLS] = "tls",
-    [PEER_REFUSED_PLAIN] = "cleartext",
 };
 
 const char *peer_refusal_name(enum peer_refusal refusal)
@@ -49,81 +38,28 @@ const char *peer_refusal_name(enum peer_refusal refusal)
     return refusal_names[refusal];
 }
 
-/* --- Keys --- */
-
-struct peer_key *peer_key_new(struct span secret, const char *label, struct span context)
+/* The first bytes of HMAC-SHA256(label NUL context), with an empty key. */
+uint64_t peer_key_number(const char *label, struct span context)
 {
-    uint8_t bytes[KEY_BYTES];
-    derive(secret, label, context, bytes);
-    struct peer_key *key = calloc(1, sizeof *key);
-    ASSERT(key != NULL);
-    EVP_MAC *hmac = EVP_MAC_fetch(NULL, "HMAC", NULL);
-    ASSERT(hmac != NULL);
-    key->ctx = EVP_MAC_CTX_new(hmac);
-    EVP_MAC_free(hmac);
-    ASSERT(key->ctx != NULL);
-    char digest[] = "SHA256";
-    OSSL_PARAM params[] = {
-        OSSL_PARAM_construct_utf8_string(OSSL_MAC_PARAM_DIGEST, digest, 0),
-        OSSL_PARAM_construct_end(),
-    };
-    ASSERT(EVP_MAC_init(key->ctx, bytes, sizeof bytes, params) == 1);
-    OPENSSL_cleanse(bytes, sizeof bytes);
-    return key;
-}
-
-void peer_key_free(struct peer_key *key)
-{
-    if (key == NULL)
-        return;
-    EVP_MAC_CTX_free(key->ctx); /* wipes it */
-    free(key);
-}
-
-uint64_t peer_key_number(struct span secret, const char *label, struct span context)
-{
-    uint8_t bytes[KEY_BYTES];
-    derive(secret, label, context, bytes);
-    uint64_t number = load_u64(bytes);
-    return number != 0 ? number : 1;
-}
-
-/* HMAC(secret, label NUL context), as HKDF's expansion does it for one block. */
-static void derive(struct span secret, const char *label, struct span context,
-                   uint8_t ret_key[static KEY_BYTES])
-{
-    uint8_t text[256];
+    uint8_t text[256], digest[EVP_MAX_MD_SIZE];
     size_t label_len = strlen(label) + 1;
-    ASSERT(label_len + context.len <= sizeof text && secret.len <= INT32_MAX);
+    ASSERT(label_len + context.len <= sizeof text);
     memcpy(text, label, label_len);
-    if (context.len > 0)
-        memcpy(text + label_len, context.ptr, context.len);
-    unsigned len = KEY_BYTES;
-    ASSERT(HMAC(EVP_sha256(), secret.ptr, (int)secret.len, text, label_len + context.len, ret_key,
-                &len) != NULL &&
-           len == KEY_BYTES);
-}
-
-void peer_key_mac(struct peer_key *key, struct span bytes, uint8_t ret_mac[static PEER_MAC_BYTES])
-{
-    size_t len = 0;
-    /* Without a key: the one it has, from the start. */
-    ASSERT(EVP_MAC_init(key->ctx, NULL, 0, NULL) == 1);
-    ASSERT(EVP_MAC_update(key->ctx, bytes.ptr, bytes.len) == 1);
-    ASSERT(EVP_MAC_final(key->ctx, ret_mac, &len, PEER_MAC_BYTES) == 1 && len == PEER_MAC_BYTES);
+    memcpy(text + label_len, context.ptr, context.len);
+    ASSERT(HMAC(EVP_sha256(), "", 0, text, label_len + context.len, digest, NULL) != NULL);
+    uint64_t number = load_u64(digest);
+    return number != 0 ? number : 1;
 }
 
 /* --- Out --- */
 
-size_t peer_frame_seal(const struct peer_head *head, struct peer_key *key, struct span body,
-                       uint8_t *to)
+size_t peer_frame_seal(const struct peer_head *head, struct span body, uint8_t *to)
 {
     ASSERT(body.len > 0 && body.len <= PEER_BODY_BYTES_MAX);
     struct peer_head own = *head;
     own.version = PEER_FRAME_VERSION;
     own.raw_bytes = (uint32_t)body.len;
-    own.flags &= (uint16_t) ~(PEER_LZ4 | PEER_TLS);
-    own.flags |= key == NULL ? PEER_TLS : 0;
+    own.flags = (uint16_t)((head->flags & ~PEER_LZ4) | PEER_TLS);
     uint8_t *at = to + PEER_HEAD_BYTES;
     int packed = 0;
     if ((head->flags & PEER_LZ4) != 0)
@@ -137,10 +73,7 @@ size_t peer_frame_seal(const struct peer_head *head, struct peer_key *key, struc
         at += body.len;
     }
     write_head(&own, to);
-    if (key == NULL)
-        return (size_t)(at - to);
-    peer_key_mac(key, span_of(to, (size_t)(at - to)), at);
-    return (size_t)(at - to) + PEER_MAC_BYTES;
+    return (size_t)(at - to);
 }
 
 static void write_head(const struct peer_head *head, uint8_t *to)
@@ -161,16 +94,8 @@ static void write_head(const struct peer_head *head, uint8_t *to)
 
 /* --- In --- */
 
-enum peer_refusal peer_frame_head(struct span frame, struct peer_head *ret_head)
+struct peer_head peer_frame_peek(const uint8_t at[static PEER_HEAD_BYTES])
 {
-    if (frame.len <= PEER_HEAD_BYTES || frame.len > PEER_FRAME_BYTES_MAX)
-        return PEER_REFUSED_LENGTH;
-    const uint8_t *at = frame.ptr;
-    size_t mac_len = (load_u16(at + 6) & PEER_TLS) != 0 ? 0 : PEER_MAC_BYTES;
-    if (frame.len <= PEER_HEAD_BYTES + mac_len)
-        return PEER_REFUSED_LENGTH;
-    if (load_u32(at) != MAGIC)
-        return PEER_REFUSED_MAGIC;
     struct peer_head head = {
         .version = load_u16(at + 4),
         .flags = load_u16(at + 6),
@@ -183,11 +108,22 @@ enum peer_refusal peer_frame_head(struct span frame, struct peer_head *ret_head)
         .raw_bytes = load_u32(at + 64),
     };
     memcpy(head.cluster_id.bytes, at + 8, sizeof head.cluster_id.bytes);
+    return head;
+}
+
+enum peer_refusal peer_frame_head(struct span frame, struct peer_head *ret_head)
+{
+    if (frame.len <= PEER_HEAD_BYTES || frame.len > PEER_FRAME_BYTES_MAX)
+        return PEER_REFUSED_LENGTH;
+    const uint8_t *at = frame.ptr;
+    if (load_u32(at) != MAGIC)
+        return PEER_REFUSED_MAGIC;
+    const struct peer_head head = peer_frame_peek(at);
     if (head.version != PEER_FRAME_VERSION)
         return PEER_REFUSED_VERSION;
-    size_t body_len = frame.len - PEER_HEAD_BYTES - mac_len;
+    size_t body_len = frame.len - PEER_HEAD_BYTES;
     bool hello = (head.flags & PEER_HELLO) != 0, lz4 = (head.flags & PEER_LZ4) != 0;
-    bool fits = (head.flags & ~(PEER_HELLO | PEER_LZ4 | PEER_TLS | PEER_PROBE)) == 0 &&
+    bool fits = (head.flags & ~(PEER_HELLO | PEER_LZ4 | PEER_PROBE)) == PEER_TLS &&
                 ((head.flags & PEER_PROBE) == 0 || head.flags == (PEER_PROBE | PEER_TLS)) &&
                 load_u32(at + 68) == 0 && head.raw_bytes <= PEER_BODY_BYTES_MAX &&
                 (lz4 ? head.raw_bytes > body_len : head.raw_bytes == body_len) &&
@@ -200,20 +136,9 @@ enum peer_refusal peer_frame_head(struct span frame, struct peer_head *ret_head)
 }
 
 enum peer_refusal peer_frame_open(struct span frame, const struct peer_head *head,
-                                  struct peer_key *key, struct buf *scratch, struct span *ret_body)
+                                  struct buf *scratch, struct span *ret_body)
 {
-    size_t sealed = frame.len;
-    if ((key == NULL) != ((head->flags & PEER_TLS) != 0))
-        return PEER_REFUSED_MAC;
-    if (key != NULL) {
-        uint8_t expected[PEER_MAC_BYTES];
-        ASSERT(frame.len >= PEER_HEAD_BYTES + PEER_MAC_BYTES);
-        sealed -= PEER_MAC_BYTES;
-        peer_key_mac(key, span_of(frame.ptr, sealed), expected);
-        if (CRYPTO_memcmp(expected, frame.ptr + sealed, PEER_MAC_BYTES) != 0)
-            return PEER_REFUSED_MAC;
-    }
-    struct span body = span_of(frame.ptr + PEER_HEAD_BYTES, sealed - PEER_HEAD_BYTES);
+    struct span body = span_of(frame.ptr + PEER_HEAD_BYTES, frame.len - PEER_HEAD_BYTES);
     if ((head->flags & PEER_LZ4) != 0) {
         ASSERT(head->raw_bytes <= PEER_BODY_BYTES_MAX);
         scratch->len = 0;

@@ -2,7 +2,6 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "common/placement.h"
 #include "netd/peers/internal.h"
 
@@ -118,8 +117,7 @@ struct span peers_make_gossip(struct peers *peers, const struct peer_node *to)
                                       .buckets = buf_span(&peers->buckets),
                                       .format = peers->own.settings.format,
                                       .sends = peers->sends,
-                                      /* Passwords could be guessed by it. */
-                                      .users = to->session.tls ? peers->users : 0,
+                                      .users = peers->users,
                                       .list = peers->roster_hash,
                                       .rules = peers->rules,
                                       .silences = buf_span(&peers->silences),
@@ -212,7 +210,6 @@ enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *goss
     node->faults = gossip->faults;
     node->overloads = gossip->overloads;
     node->list = gossip->list;
-    node->knows_detours = gossip->neighbours.len > 0;
     node->neighbours = node_set_of(gossip->neighbours);
     node->detoured = node_set_of(gossip->detoured);
     node->unstable = node_set_of(gossip->unstable);
@@ -240,7 +237,7 @@ void peers_forget_bucket(struct peers *peers, uint32_t node, uint32_t bucket)
 void peers_take_format(struct peer_node *node, uint64_t format, uint64_t sends)
 {
     struct peers *peers = node->peers;
-    node->format = max_u64(format, DATA_FORMAT_FIRST);
+    node->format = format;
     node->sends = sends;
     peers->format_heard = max_u64(peers->format_heard, format);
     /* Others learn it from this node before they get anything that came from that one. */
@@ -327,7 +324,6 @@ bool peers_get_node(const struct peers *peers, uint32_t node, struct peer_info *
         .refusal = peers_is_refused(at) ? buf_span(&at->refusal) : span_of("", 0),
         .refuses_us = peers_is_refused(at) && at->refuses_us,
         .alive = at->alive,
-        .plain = at->alive && !at->session.tls,
         .boot = at->last_boot,
         .age_ms = at->age_ms,
         .changed_ms = at->changed_ms,
@@ -399,9 +395,9 @@ void peers_print_stats(const struct peers *peers, struct buf *out)
     for (uint32_t i = 0; i < peers->node_count; i++) {
         if (peers_get_node(peers, i, &info) && (info.alive || !peers->nodes[i].removed))
             buf_printf(out,
-                       "peer_%u_up %d\npeer_%u_plain %d\npeer_%u_rtt_us %lu\n"
+                       "peer_%u_up %d\npeer_%u_rtt_us %lu\n"
                        "peer_%u_bytes_in %lu\npeer_%u_bytes_out %lu\n",
-                       i, info.alive, i, info.plain, i, info.rtt_us, i, info.stats.bytes_in, i,
+                       i, info.alive, i, info.rtt_us, i, info.stats.bytes_in, i,
                        info.stats.bytes_out);
     }
     if (peers->mdns != NULL)

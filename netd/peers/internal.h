@@ -58,7 +58,6 @@ struct peer_node {
     uint64_t knows, format, sends; /* common/data_format.h */
     uint64_t users, rules, faults, overloads, list;
     struct buf note, activity;
-    bool knows_detours;
     struct node_set neighbours, detoured, unstable;
     struct endpoints endpoints;
     struct endpoint dialled; /* where our connection went when it told them */
@@ -75,7 +74,6 @@ struct peers {
     const struct log *log;
     struct peers_callbacks callbacks;
     struct peer_identity own;
-    struct peer_key *hello_key;
     struct peer_wire *wire;
     struct mdns *mdns;       /* NULL: network.mdns is off */
     struct peer_node *nodes; /* by index; the own one unused */
@@ -127,7 +125,7 @@ void peers_take_nodes(struct peers *peers);
 /* A machine says this of itself, but the list gives its index to another one. */
 bool peers_is_displaced(const struct peers *peers, uint32_t node, uint64_t listed,
                         uint64_t directory);
-/* Looks at a frame before its session does. A hello by TLS may come from a node that this one
+/* Looks at a frame before its session does. A hello may come from a node that this one
  * doesn't know yet, from a new address, or from a machine that has lost its index. `source` is NULL
  * on a detour. */
 enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
@@ -159,7 +157,8 @@ bool peers_is_refused(const struct peer_node *node);
 void peers_count_refusal(struct peers *peers, const char *address, const struct peer_node *node,
                          enum peer_refusal refusal, bool ordinary);
 /* As peer_wire_callbacks has it. */
-void peers_on_denied(void *ctx, const char *address, uint32_t node, enum peer_refusal refusal);
+void peers_on_denied(void *ctx, const char *address, uint32_t node, enum peer_refusal refusal,
+                     struct span bytes);
 /* Without a session for so long that it is mentioned, and gets hellos less often. */
 bool peers_is_absent(const struct peer_node *node, uint64_t now_ms);
 /* All such nodes in one line. */

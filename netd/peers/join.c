@@ -60,7 +60,6 @@ bool join_ask(const struct config *config, struct peer_tls_keys *keys, struct ms
     return asking.is_answered;
 }
 
-/* An older program refuses the request, which also proves that it runs. */
 enum presence join_probe(const struct config *config, const struct config_peer *peer,
                          uint64_t *ret_node)
 {
@@ -85,13 +84,9 @@ enum presence join_probe(const struct config *config, const struct config_peer *
 struct peer_tls_keys *join_keys(const struct config *config)
 {
     const char *secret = config->cluster.secret[0] != '\0' ? config->cluster.secret : "none";
-    const struct span name = span_str(config->cluster.name);
-    struct peer_tls_keys *keys =
-        peer_tls_keys_new(span_str(secret), span_str(config->cluster.old_secret), name,
-                          config->node.index, PEER_KEY_BYTES_MAX);
-    if (config->cluster.secret_file[0] != '\0')
-        peer_tls_keys_add_bare(keys, name);
-    return keys;
+    return peer_tls_keys_new(span_str(secret), span_str(config->cluster.old_secret),
+                             span_str(config->cluster.name), config->node.index,
+                             PEER_KEY_BYTES_MAX);
 }
 
 /* `all` is the outcome so far. */
@@ -109,7 +104,7 @@ static enum outcome ask_all(struct asking *asking, const struct config_peers *pe
             outcome = ask(asking, &peers->list[i], k);
         if (outcome == DENIED)
             buf_printf(&asking->why, "the peer there has another cluster.secret or "
-                                     "cluster.name, runs an older version, or is no node");
+                                     "cluster.name, or is no node");
         else
             all = outcome;
         buf_release(&name);
@@ -193,7 +188,7 @@ static enum outcome talk(struct asking *asking, int fd, struct peer_tls *tls)
         return judge(asking);
     if (denied && !asked)
         return DENIED;
-    buf_printf(&asking->why, "no reply; a node of 0.1.0 sends none: upgrade it first");
+    buf_printf(&asking->why, "no reply");
     return WAITS;
 }
 
@@ -207,7 +202,7 @@ static void seal_request(const struct asking *asking, struct peer_tls *tls, stru
     struct buf frame = {0};
     msg_pack_join_req(&body, &asking->request);
     uint8_t *room = buf_reserve(&frame, JOIN_LENGTH_BYTES + peer_frame_bytes_max(body.len));
-    size_t len = peer_frame_seal(&head, NULL, buf_span(&body), room + JOIN_LENGTH_BYTES);
+    size_t len = peer_frame_seal(&head, buf_span(&body), room + JOIN_LENGTH_BYTES);
     store_u32(room, (uint32_t)len);
     peer_tls_give(tls, span_of(room, JOIN_LENGTH_BYTES + len), out);
     buf_release(&body);

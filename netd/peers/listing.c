@@ -67,7 +67,7 @@ static struct peer_node *place_of(struct peers *peers, uint32_t index)
     node->node = index;
     node->changed_ms = netd_env_ms(peers->env);
     node->heartbeat_ms = peers->config->heartbeat.interval_ms;
-    peer_session_init(&node->session, &peers->own, peers->hello_key, index, peers_new_nonce(peers));
+    peer_session_init(&node->session, &peers->own, index, peers_new_nonce(peers));
     peers->node_count = (uint32_t)max_u64(peers->node_count, index + 1);
     if (peers->mdns != NULL)
         mdns_add_node(peers->mdns, index);
@@ -196,7 +196,6 @@ enum peer_refusal peers_screen(struct peers *peers, struct peer_source *source,
     bool known = peers->nodes[head->from_node].peers != NULL;
     struct msg msg;
     if ((head->flags & PEER_HELLO) == 0 ||
-        (source != NULL && peer_source_node(source) == PEER_NOBODY) ||
         !read_message(peers_scratch(peers, source), head, frame, &msg) || msg.tag != TAG_peer_hello)
         return known ? PEER_OK : PEER_REFUSED_FROM_NODE;
     const struct msg_peer_hello *hello = &msg.u.peer_hello;
@@ -236,12 +235,12 @@ static void take_addresses(struct peer_node *node, const struct peer_source *sou
     }
 }
 
-/* Unpacks the first message of a frame that has come by TLS. */
+/* Unpacks the first message of a frame. */
 static bool read_message(struct buf *scratch, const struct peer_head *head, struct span frame,
                          struct msg *ret_msg)
 {
     struct span body;
-    return peer_frame_open(frame, head, NULL, scratch, &body) == PEER_OK &&
+    return peer_frame_open(frame, head, scratch, &body) == PEER_OK &&
            msg_unpack(&body, ret_msg) == ERR_OK;
 }
 

@@ -5,7 +5,6 @@
 
 #include "common/assert.h"
 #include "common/config_keys.h"
-#include "common/data_format.h"
 #include "common/generation.h"
 #include "netd/peers/internal.h"
 
@@ -25,7 +24,7 @@
 struct origin {
     struct peer_source *source; /* NULL: on a detour ... */
     struct peer_node *through;  /* ... through this node */
-    uint32_t proven;            /* the sender, by TLS on each hop; PEER_NOBODY: it is plain */
+    uint32_t proven;            /* the sender, by TLS on each hop */
 };
 
 static bool on_frame(void *ctx, struct peer_source *source, struct span frame);
@@ -47,7 +46,6 @@ static void on_refused(void *ctx, uint32_t node);
 static void on_ready(void *ctx, uint32_t node);
 static unsigned give_hints(void *ctx, uint32_t node, struct sockaddr_storage *to, unsigned max);
 static void judge_connection(struct peer_node *node);
-static bool on_vouch(void *ctx, uint32_t node, const uint8_t vouch[static PEER_VOUCH_BYTES]);
 static void tick_node(struct peer_node *node, uint64_t now_ms);
 static void free_nodes(struct peers *peers);
 
@@ -64,7 +62,6 @@ enum err peers_new(struct netd_env *env, const struct peers_config *config,
         .log = config->log,
         .callbacks = *callbacks,
         .own = {.cluster_id = config->cluster_id,
-                .secret = span_str(c->cluster.secret),
                 .node = c->node.index,
                 .boot = config->boot,
                 .age_ms = config->age_ms,
@@ -80,7 +77,6 @@ enum err peers_new(struct netd_env *env, const struct peers_config *config,
         peers->own.settings.generation = config->generation;
         peers->own.settings.log_id = config->log_id;
     }
-    peers->hello_key = peer_hello_key_new(&peers->own);
     peers->nodes = calloc(NODE_COUNT_MAX, sizeof *peers->nodes); /* untouched pages cost nothing */
     ASSERT(peers->nodes != NULL);
     enum err err = peer_wire_new(env, c, config->log,
@@ -93,7 +89,6 @@ enum err peers_new(struct netd_env *env, const struct peers_config *config,
                                      .on_connected = on_connected,
                                      .on_disconnected = on_disconnected,
                                      .on_refused = on_refused,
-                                     .on_vouch = on_vouch,
                                      .on_ready = on_ready,
                                      .hints = c->network.mdns ? give_hints : NULL,
                                  },
@@ -102,8 +97,6 @@ enum err peers_new(struct netd_env *env, const struct peers_config *config,
         free_nodes(peers);
         return err;
     }
-    if (config->format >= DATA_FORMAT_TLS)
-        peer_wire_tls_only(peers->wire);
     if (c->network.mdns)
         peers->mdns = mdns_new(env, c, config->log, &config->cluster_id);
     peers_take_nodes(peers);
@@ -147,13 +140,11 @@ static void free_nodes(struct peers *peers)
         buf_release(&node->refusal);
         buf_release(&node->note);
         buf_release(&node->activity);
-        peer_session_release(&node->session);
         peer_outbox_release(&node->outbox);
         peer_inbox_release(&node->inbox);
         free(node->buckets);
     }
     free(peers->nodes);
-    peer_key_free(peers->hello_key);
     buf_release(&peers->own_name);
     buf_release(&peers->seeds);
     buf_release(&peers->scratch);
@@ -210,8 +201,6 @@ void peers_flush(struct peers *peers)
 void peers_set_format(struct peers *peers, uint64_t format)
 {
     peers->own.settings.format = format;
-    if (format >= DATA_FORMAT_TLS)
-        peer_wire_tls_only(peers->wire);
     for (uint32_t i = 0; i < peers->node_count; i++) {
         struct peer_node *node = &peers->nodes[i];
         if (node->alive && node->knows < format)
@@ -275,12 +264,6 @@ static void judge_connection(struct peer_node *node)
         mdns_prove(peers->mdns, node->node, proven);
 }
 
-static bool on_vouch(void *ctx, uint32_t node, const uint8_t vouch[static PEER_VOUCH_BYTES])
-{
-    const struct peers *peers = ctx;
-    return peer_session_vouched(&peers->nodes[node].session, vouch);
-}
-
 /* --- Connections --- */
 
 static void on_ready(void *ctx, uint32_t node)
@@ -297,8 +280,6 @@ static void on_connected(void *ctx, uint32_t node)
     detour_on_connection(to);
     if (to->detour.through != NULL)
         return;
-    if (to->session.open && to->session.tls != peer_wire_is_tls(peers->wire, node))
-        peers_end_session(to, "it closes encrypted connections");
     to->hello_due = true;
     peers_push(to);
 }
@@ -364,10 +345,9 @@ static bool take_frame(struct peers *peers, struct origin origin, struct span fr
     enum peer_refusal refusal = PEER_REFUSED_LENGTH;
     if (frame.len > 0)
         refusal = peer_session_sender(&peers->own, NODE_COUNT_MAX, frame, &head);
-    const uint32_t proven = origin.proven;
-    if (refusal == PEER_OK && proven != PEER_NOBODY && proven != head.from_node)
+    if (refusal == PEER_OK && origin.proven != head.from_node)
         refusal = PEER_REFUSED_FROM_NODE;
-    if (refusal == PEER_OK && origin.source != NULL && proven != PEER_NOBODY) {
+    if (refusal == PEER_OK && origin.source != NULL) {
         struct peer_node *sender = &peers->nodes[head.from_node];
         if ((head.flags & PEER_PROBE) != 0)
             detour_on_probe(sender, origin.source, &head);
@@ -380,8 +360,7 @@ static bool take_frame(struct peers *peers, struct origin origin, struct span fr
         refusal = peers_screen(peers, origin.source, &head, frame);
     if (refusal == PEER_OK) {
         node = &peers->nodes[head.from_node];
-        refusal = peer_session_open(&node->session, &head, proven != PEER_NOBODY, frame,
-                                    scratch, &body);
+        refusal = peer_session_open(&node->session, &head, frame, scratch, &body);
     }
     if (refusal == PEER_OK) {
         node->stats.frames_in++;
@@ -397,18 +376,9 @@ static enum peer_refusal on_hello(struct peer_node *node, struct origin origin,
 {
     struct peer_hello_result result;
     struct msg_peer_hello hello;
-    struct peer_wire *wire = node->peers->wire;
     struct peer_source *source = origin.source;
-    bool tls = origin.proven != PEER_NOBODY;
-    /* A session goes both ways by TLS, or both ways without. */
-    if (node->connected && tls != peer_wire_is_tls(wire, node->node)) {
-        if (!tls)
-            return PEER_REFUSED_PLAIN;
-        peer_wire_demand_tls(wire, node->node);
-        return PEER_OK;
-    }
     enum peer_refusal refusal = peer_session_on_hello(
-        &node->session, head, tls, body, peers_new_nonce(node->peers), &result, &hello);
+        &node->session, head, body, peers_new_nonce(node->peers), &result, &hello);
     if (refusal == PEER_REFUSED_SETTINGS)
         peers_take_refusal(node, &hello);
     if (refusal != PEER_OK)
@@ -425,22 +395,15 @@ static enum peer_refusal on_hello(struct peer_node *node, struct origin origin,
     /* Proved to be no recording, by its echo or by its number in the session. */
     if (node->session.open && node->session.boot == head->from_boot)
         believe(node, source);
-    else if (source != NULL)
-        peer_source_greet(source);
     if (!node->alive || hello.want)
         detour_follow(node, origin.through);
-    if (node->peers->mdns != NULL && source != NULL) {
-        uint8_t vouch[PEER_VOUCH_BYTES];
-        peer_session_vouch(&node->session, &hello, vouch);
-        peer_source_vouch(source, vouch);
-    }
     if (result.opened)
         peers_begin_session(node, &hello);
     else if (result.answer && node->answers_left > 0) {
         node->answers_left--;
         node->hello_due = true;
         if (!node->connected)
-            peer_wire_hurry(wire, node->node);
+            peer_wire_hurry(node->peers->wire, node->node);
     }
     peers_push(node);
     return PEER_OK;
@@ -534,7 +497,6 @@ static bool refuse(struct peers *peers, struct origin origin, struct peer_node *
     peers_count_refusal(peers, address, node, refusal, ordinary);
     if (node != NULL && (refusal == PEER_REFUSED_GAP || refusal == PEER_REFUSED_BODY ||
                          refusal == PEER_REFUSED_LZ4))
-        /* It had the right MAC. */
         peers_end_session(node, peer_refusal_name(refusal));
     return ordinary;
 }

@@ -1,14 +1,13 @@
 /* The other nodes: one listener for all of them, one connection to each, sessions, items, gossip.
  *
- * Two nodes first prove to each other, by TLS with a key made from cluster.secret (with programs
- * that know none, by HMAC-SHA256), and by nonces of both sides, that they belong to one cluster and
- * live now (netd/peers/session.h). That opens a session: from then on the node is alive, and items
- * sent to it arrive whole and once, in the order sent where they share a queue
- * (netd/peers/items.h), or the session ends at both sides. It ends when a connection between the
- * two is lost, when a frame is missing, when the node comes back with another boot, and when it is
- * unheard for heartbeat.timeout_ms. What was on its way then may or may not have arrived: whoever
- * waits for answers asks again. If only the link between the two has failed, their next session
- * goes through a third node (netd/peers/detour.h).
+ * Two nodes first prove to each other, by TLS with a key made from cluster.secret, and by nonces of
+ * both sides, that they belong to one cluster and live now (netd/peers/session.h). That opens a
+ * session: from then on the node is alive, and items sent to it arrive whole and once, in the order
+ * sent where they share a queue (netd/peers/items.h), or the session ends at both sides. It ends
+ * when a connection between the two is lost, when a frame is missing, when the node comes back with
+ * another boot, and when it is unheard for heartbeat.timeout_ms. What was on its way then may or
+ * may not have arrived: whoever waits for answers asks again. If only the link between the two has
+ * failed, their next session goes through a third node (netd/peers/detour.h).
  *
  * All items given to peers_send in one turn leave as one frame for each node (several where they
  * are many). Ticks (RELAY_TICK) wait for others to go with, or for peers_hurry: with many buckets
@@ -86,7 +85,6 @@ struct peer_info {
     struct span refusal; /* why there can't be a session, and what to do; empty: none is known */
     bool refuses_us;     /* then it is this node that must change */
     bool alive;
-    bool plain;          /* alive, and reached without encryption: its program knows none */
     uint64_t boot;       /* 0: never heard */
     uint64_t age_ms;     /* when it started; 0: never heard */
     uint64_t changed_ms; /* loop time at which alive became what it is */
@@ -112,7 +110,7 @@ struct peer_info {
 
 struct peers_totals {
     uint64_t alive;       /* nodes with a session, this one not counted */
-    uint64_t refused[19]; /* frames by reason: enum peer_refusal (netd/peers/frame.h) */
+    uint64_t refused[18]; /* frames by reason: enum peer_refusal (netd/peers/frame.h) */
     uint64_t strangers;   /* connections closed because they weren't a node's */
     uint64_t connections; /* accepted ones that are open */
     struct peer_stats stats;

@@ -1,7 +1,8 @@
 /* Records and logs why other nodes have no session with this one. There are three cases:
  *
- * - A node's hello shows settings that don't fit, or a machine claims another node's index. The
- *   explanation is kept with the node, and logged when it changes, or again after PEER_WARNING_MS.
+ * - A node's hello shows a release or settings that don't fit, or a machine claims another node's
+ *   index. The explanation is kept with the node, and logged when it changes, or again after
+ *   PEER_WARNING_MS.
  * - A connection can't prove to be of this cluster. It is logged at a limited rate.
  * - A member has been silent for PEER_ABSENT_MS. */
 #include "common/assert.h"
@@ -51,8 +52,9 @@ void peers_take_refusal(struct peer_node *node, const struct msg_peer_hello *hel
     struct peer_settings theirs = peer_settings_of(hello);
     struct buf text = {0};
     peer_settings_explain(own, &theirs, node->node, hello->version, &text);
-    keep_refusal(node, text, peer_settings_own_wrong(own, &theirs), "peer.other_settings");
-    if (node->peers->callbacks.on_refused != NULL)
+    keep_refusal(node, text, peer_settings_own_wrong(own, &theirs),
+                 theirs.is_too_old ? "peer.too_old" : "peer.other_settings");
+    if (!theirs.is_too_old && node->peers->callbacks.on_refused != NULL)
         node->peers->callbacks.on_refused(node->peers->callbacks.ctx, hello);
 }
 
@@ -130,11 +132,38 @@ void peers_count_refusal(struct peers *peers, const char *address, const struct 
                   node != NULL ? (int)node->node : -1, quiet);
 }
 
-void peers_on_denied(void *ctx, const char *address, uint32_t node, enum peer_refusal refusal)
+/* Release 0.1.0 has no TLS. It opens a connection with a hello in the clear: a length, a frame's
+ * head, and the message. Nothing proves that hello, so it only explains why a member is missing, in
+ * words that the sender can't choose. Returns whether the bytes are one. */
+static bool refuse_first_release(struct peers *peers, struct span bytes)
+{
+    const struct msg_peer_hello first = {.version = span_str("0.1.0")};
+    const size_t body_at = sizeof(uint32_t) + PEER_HEAD_BYTES;
+    if (bytes.len <= body_at)
+        return false;
+    const struct peer_head head = peer_frame_peek(bytes.ptr + sizeof(uint32_t));
+    if (!uuid_equal(&head.cluster_id, &peers->own.cluster_id) ||
+        head.from_node >= peers->node_count)
+        return false;
+    struct peer_node *node = &peers->nodes[head.from_node];
+    struct span body = span_of(bytes.ptr + body_at, bytes.len - body_at);
+    struct msg msg;
+    if (node->peers == NULL || node->connected || node->alive ||
+        msg_unpack(&body, &msg) != ERR_OK || msg.tag != TAG_peer_hello ||
+        !span_equal(msg.u.peer_hello.version, first.version))
+        return false;
+    peers_take_refusal(node, &first);
+    return true;
+}
+
+void peers_on_denied(void *ctx, const char *address, uint32_t node, enum peer_refusal refusal,
+                     struct span bytes)
 {
     struct peers *peers = ctx;
     uint64_t quiet;
-    if (node == PEER_NOBODY)
+    if (refuse_first_release(peers, bytes))
+        peers->refused[PEER_REFUSED_SETTINGS]++;
+    else if (node == PEER_NOBODY)
         peers_count_refusal(peers, address, NULL, refusal, false);
     else if (peer_warnings_due(&peers->warnings, address, refusal,
                                max_u64(netd_env_ms(peers->env), 1), &quiet))

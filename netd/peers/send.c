@@ -4,7 +4,6 @@
  * come the gossip, the membership list and requests to hold buckets, and last the queued items, so
  * that a backlog never delays a heartbeat. A detour's frames become items for the third node, which
  * is therefore served right afterwards. */
-#include "common/assert.h"
 #include "netd/peers/internal.h"
 
 /* Frames for one node in one turn of the loop (about 1 MiB), so that other nodes get their turn. */
@@ -17,12 +16,10 @@ static void send_frames(struct peer_node *node)
         struct span body = {0};
         size_t len;
         uint64_t items = 0;
-        bool tls = way_is_tls(node);
         if (node->hello_due) {
             node->hello_due = false;
             node->hello_ms = netd_env_ms(peers->env);
-            len =
-                peer_session_seal_hello(&node->session, tls, way_room(node, PEER_HELLO_BYTES_MAX));
+            len = peer_session_seal_hello(&node->session, way_room(node, PEER_HELLO_BYTES_MAX));
         } else if (!node->alive) {
             return;
         } else {
@@ -44,7 +41,6 @@ static void send_frames(struct peer_node *node)
             if (body.len == 0)
                 return;
             uint8_t *room = way_room(node, peer_frame_bytes_max(body.len));
-            ASSERT(node->session.tls == tls);
             len = peer_session_seal(&node->session, body, room);
         }
         node->stats.frames_out++;

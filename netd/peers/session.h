@@ -1,11 +1,13 @@
 /* A session with one other node: who may be believed, and which frames.
  *
+ * TLS (netd/peers/tls.h) proves which node sends a frame. A session adds that both processes live
+ * now, and that no frame between them is lost, across connections and detours.
+ *
  * Each side keeps a random nonce for the other. A hello carries the sender's nonce and echoes the
- * last one heard from the receiver; it is sealed with a key made from cluster.secret and the
- * cluster's id. A hello that echoes our nonce was made after that nonce, by somebody who knows the
- * secret: that opens a session with its sender's boot. The keys of a session come from the secret,
- * both nodes, both boots and both nonces, one for each direction, so a frame fits one session, one
- * direction and one place in it alone. A new nonce for each session makes all recordings worthless.
+ * last one heard from the receiver. A hello that echoes our nonce was made after that nonce: that
+ * opens a session with its sender's boot. The ids of a session come from both nodes, both boots and
+ * both nonces, one for each direction, so a frame fits one session, one direction and one place in
+ * it alone. Each session has a new nonce.
  *
  *     A                                             B
  *     hello(nonce a, echo 0, want)      ------>
@@ -26,10 +28,8 @@
  * and it echoes our nonce, which is younger than the last session: a node whose clock and disk were
  * both lost is taken in again.
  *
- * Nodes that know TLS (DATA_FORMAT_TLS) say all of this by TLS connections (netd/peers/tls.h),
- * which prove what MACs prove otherwise. `tls` says by which kind of connection a frame goes or
- * came. If a hello that came without TLS says that its program knows TLS, there is no session: so
- * nobody on the way can bring two such nodes to talk in the clear.
+ * The nonce of a release that is too old (netd/peers/settings.h) is never echoed. Such a node finds
+ * nothing wrong with our hello, so an echo would open a session on its side alone.
  *
  * Pure: random bytes come in, frames go out. */
 #pragma once
@@ -41,7 +41,6 @@
 /* This node as it presents itself; borrowed by all its sessions. */
 struct peer_identity {
     struct uuid cluster_id;
-    struct span secret;
     uint32_t node;
     uint64_t boot;
     uint64_t age_ms;
@@ -53,37 +52,31 @@ struct peer_identity {
 
 struct peer_session {
     const struct peer_identity *own;
-    uint32_t peer;              /* its index */
-    struct peer_key *hello_key; /* of the cluster; borrowed */
-    struct uuid nonce;          /* ours for it, of this session or the next one */
-    struct uuid heard_nonce;    /* of its last hello; zero: none yet */
-    uint64_t sent;              /* number of the last frame made for it */
-    uint64_t boot, number;      /* of the last frame believed */
-    unsigned as_they_are;       /* so many large frames go without lz4 before the next try */
+    uint32_t peer;           /* its index */
+    struct uuid nonce;       /* ours for it, of this session or the next one */
+    struct uuid heard_nonce; /* of its last hello; zero: none yet */
+    uint64_t sent;           /* number of the last frame made for it */
+    uint64_t boot, number;   /* of the last frame believed */
+    unsigned as_they_are;    /* so many large frames go without lz4 before the next try */
     bool open;
     struct uuid peer_nonce; /* from here on: of the open session; its boot is `boot` */
-    bool tls, has_sent;
+    bool has_sent;
     uint64_t id_out, id_in;
-    struct peer_key *key_out, *key_in; /* NULL with TLS */
 };
 
-/* The key of hellos, for all sessions of a node. */
-struct peer_key *peer_hello_key_new(const struct peer_identity *own);
-
-void peer_session_init(struct peer_session *session, const struct peer_identity *own,
-                       struct peer_key *hello_key, uint32_t peer, struct uuid nonce);
-void peer_session_release(struct peer_session *session);
-/* Forgets the keys; the next session needs a new random nonce. */
+void peer_session_init(struct peer_session *session, const struct peer_identity *own, uint32_t peer,
+                       struct uuid nonce);
+/* The next session needs a new random nonce. */
 void peer_session_end(struct peer_session *session, struct uuid nonce);
 
 /* Writes a frame of this session, which must be open; returns its length. Room as for
  * peer_frame_seal. */
 size_t peer_session_seal(struct peer_session *session, struct span body, uint8_t *to);
 /* A hello: always possible. */
-size_t peer_session_seal_hello(struct peer_session *session, bool tls,
+size_t peer_session_seal_hello(struct peer_session *session,
                                uint8_t to[static PEER_HELLO_BYTES_MAX]);
 
-/* A probe of the open session, for a TLS connection. Room as for peer_frame_seal. */
+/* A probe of the open session. Room as for peer_frame_seal. */
 size_t peer_session_seal_probe(const struct peer_session *session, uint64_t number,
                                struct span body, uint8_t *to);
 
@@ -96,18 +89,7 @@ enum peer_refusal peer_session_sender(const struct peer_identity *own, uint32_t 
  * it goes to peer_session_on_hello next. PEER_REFUSED_GAP: true as far as it goes, the caller ends
  * the session. */
 enum peer_refusal peer_session_open(struct peer_session *session, const struct peer_head *head,
-                                    bool tls, struct span frame, struct buf *scratch,
-                                    struct span *ret_body);
-
-/* What a node answers to a hello on the connection that it came by: whoever made the connection
- * knows then that it leads to the right place, or to somebody who passes on what is said, before
- * the other node has found the way back. Worth patience, not trust. */
-#define PEER_VOUCH_BYTES PEER_MAC_BYTES
-void peer_session_vouch(const struct peer_session *session, const struct msg_peer_hello *hello,
-                        uint8_t to[static PEER_VOUCH_BYTES]);
-/* It answers our last hello, and comes from the node that this session is to be with. */
-bool peer_session_vouched(const struct peer_session *session,
-                          const uint8_t vouch[static PEER_VOUCH_BYTES]);
+                                    struct span frame, struct buf *scratch, struct span *ret_body);
 
 /* What a hello changed. */
 struct peer_hello_result {
@@ -116,9 +98,9 @@ struct peer_hello_result {
     bool answer; /* a hello is due, before anything else: so it is where a session opened */
 };
 /* The body of a hello that peer_session_open believed. `nonce`: 16 random bytes, used where a
- * session ended. Refusals: BODY; PLAIN; OLD_BOOT and GAP as above; SETTINGS: the sender lives and
- * belongs to the cluster, but its settings differ from ours (*ret_hello says them). */
+ * session ended. Refusals: BODY; OLD_BOOT and GAP as above; SETTINGS: the sender lives and
+ * belongs to the cluster, but its release or its settings don't fit (*ret_hello says them). */
 enum peer_refusal peer_session_on_hello(struct peer_session *session, const struct peer_head *head,
-                                        bool tls, struct span body, struct uuid nonce,
+                                        struct span body, struct uuid nonce,
                                         struct peer_hello_result *ret_result,
                                         struct msg_peer_hello *ret_hello);

@@ -1,11 +1,13 @@
 /* Numbers that all nodes of a cluster share. */
 #include "netd/peers/settings.h"
 
+#include <stdio.h>
+
 #include "common/data_format.h"
 #include "common/generation.h"
 
-static bool explain_format(const struct peer_settings *own, const struct peer_settings *theirs,
-                           uint32_t node, struct span version, struct buf *to);
+static bool explain_release(const struct peer_settings *own, const struct peer_settings *theirs,
+                            uint32_t node, struct span version, struct buf *to);
 
 struct peer_settings peer_settings_own(const struct config *config, bool has_data, uint64_t format)
 {
@@ -18,15 +20,23 @@ struct peer_settings peer_settings_own(const struct config *config, bool has_dat
                                   .format = format};
 }
 
+static bool is_too_old(struct span version)
+{
+    char text[32];
+    (void)snprintf(text, sizeof text, "%.*s", (int)version.len, (const char *)version.ptr);
+    return strverscmp(text, PEER_RELEASE_MIN) < 0;
+}
+
 struct peer_settings peer_settings_of(const struct msg_peer_hello *hello)
 {
-    return (struct peer_settings){.node_count = hello->node_count,
+    return (struct peer_settings){.is_too_old = is_too_old(hello->version),
+                                  .node_count = hello->node_count,
                                   .bucket_count = hello->bucket_count,
                                   .partition_count = hello->partition_count,
                                   .replication_factor = hello->replication_factor,
                                   .has_data = hello->has_data,
-                                  .knows = max_u64(hello->knows, DATA_FORMAT_FIRST),
-                                  .format = max_u64(hello->format, DATA_FORMAT_FIRST),
+                                  .knows = hello->knows,
+                                  .format = hello->format,
                                   .generation = hello->generation,
                                   .log_id = hello->log_id,
                                   .parent_generation = hello->parent_generation};
@@ -64,13 +74,10 @@ static bool was_split(const struct peer_settings *split, const struct peer_setti
            split->bucket_count > other->bucket_count && split->generation > other->generation;
 }
 
-bool peer_settings_deaf(const struct peer_settings *own, const struct peer_settings *theirs)
-{
-    return theirs->knows == DATA_FORMAT_FIRST && own->format > DATA_FORMAT_FIRST;
-}
-
 bool peer_settings_own_wrong(const struct peer_settings *own, const struct peer_settings *theirs)
 {
+    if (theirs->is_too_old)
+        return false;
     if (own->knows < theirs->format || theirs->knows < own->format)
         return own->knows < theirs->format;
     struct peer_settings split = *own;
@@ -79,31 +86,27 @@ bool peer_settings_own_wrong(const struct peer_settings *own, const struct peer_
     return theirs->has_data && !own->has_data && !peer_settings_agree(own, theirs) && !will_follow;
 }
 
-/* Whether `late` is about to switch as `split` has, by the rule of netd/cluster/split.c. */
-static bool follows(const struct peer_settings *late, const struct peer_settings *split)
+/* Whether `late` may be about to switch as `split` has. A hello doesn't show whether it has taken
+ * part in that split (netd/cluster/split.c). */
+static bool may_follow(const struct peer_settings *late, const struct peer_settings *split)
 {
-    return split->parent_generation == late->generation + 1 &&
-           (!late->has_data || late->format >= DATA_FORMAT_SPLIT);
+    return split->parent_generation == late->generation + 1;
 }
 
 void peer_settings_explain(const struct peer_settings *own, const struct peer_settings *theirs,
                            uint32_t node, struct span version, struct buf *to)
 {
-    if (explain_format(own, theirs, node, version, to))
+    if (explain_release(own, theirs, node, version, to))
         return;
-    if (follows(own, theirs) || follows(theirs, own)) {
-        buf_printf(
-            to,
-            "this node has %lu buckets and node %u has %lu: the one with fewer is about to switch",
-            own->bucket_count, node, theirs->bucket_count);
-        return;
-    }
-    if (own->has_data && theirs->has_data && (was_split(own, theirs) || was_split(theirs, own))) {
+    const bool may_switch = may_follow(own, theirs) || may_follow(theirs, own);
+    if (may_switch ||
+        (own->has_data && theirs->has_data && (was_split(own, theirs) || was_split(theirs, own)))) {
         buf_printf(to,
-                   "this node has %lu buckets and node %u has %lu: the one with fewer has missed "
+                   "this node has %lu buckets and node %u has %lu: the one with fewer %shas missed "
                    "the start of a split, or is another store. Once its data isn't needed, empty "
                    "its directory, and start it as `sierradb cluster add` says on the other one",
-                   own->bucket_count, node, theirs->bucket_count);
+                   own->bucket_count, node, theirs->bucket_count,
+                   may_switch ? "is about to switch. If it doesn't, it " : "");
         return;
     }
     if (fit(own, theirs) && !are_of_one_store(own, theirs)) {
@@ -146,11 +149,16 @@ void peer_settings_explain(const struct peer_settings *own, const struct peer_se
         buf_printf(to, "; all nodes of a cluster need the same");
 }
 
-/* False: both programs know each other's data. */
-static bool explain_format(const struct peer_settings *own, const struct peer_settings *theirs,
-                           uint32_t node, struct span version, struct buf *to)
+/* False: the two programs can work together. */
+static bool explain_release(const struct peer_settings *own, const struct peer_settings *theirs,
+                            uint32_t node, struct span version, struct buf *to)
 {
-    if (own->knows < theirs->format)
+    if (theirs->is_too_old)
+        buf_printf(to,
+                   "this node refuses node %u, which runs %.*s: from a release before "
+                   PEER_RELEASE_MIN ", upgrade all nodes at once",
+                   node, (int)version.len, (const char *)version.ptr);
+    else if (own->knows < theirs->format)
         buf_printf(to,
                    "node %u refuses this node, which runs " SIERRADB_VERSION
                    ": the cluster's data has format %lu; upgrade this node to %.*s",
@@ -158,9 +166,8 @@ static bool explain_format(const struct peer_settings *own, const struct peer_se
     else if (theirs->knows < own->format)
         buf_printf(to,
                    "this node refuses node %u, which runs %.*s: the cluster's data has format %lu; "
-                   "upgrade that node to %s or newer",
-                   node, (int)version.len, (const char *)version.ptr, own->format,
-                   data_format_version((unsigned)own->format));
+                   "upgrade that node to " SIERRADB_VERSION,
+                   node, (int)version.len, (const char *)version.ptr, own->format);
     else
         return false;
     return true;

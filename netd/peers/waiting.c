@@ -154,7 +154,7 @@ static void note_caller(struct waiting *waiting, const struct buf *in,
     struct msg msg;
     const struct msg_peer_hello *hello = &msg.u.peer_hello;
     if (peer_frame_head(frame, &head) == PEER_OK &&
-        peer_frame_open(frame, &head, NULL, &scratch, &body) == PEER_OK &&
+        peer_frame_open(frame, &head, &scratch, &body) == PEER_OK &&
         msg_unpack(&body, &msg) == ERR_OK && msg.tag == TAG_peer_hello && hello->port != 0) {
         char ip[ADDRESS_TEXT_LEN];
         address_print(source, false, ip);

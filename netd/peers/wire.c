@@ -17,12 +17,7 @@
 /* The same for handshakes of strangers: a recorded hello costs 0.2 ms, because its proof is right.
  */
 #define PROVING_MAX 4u
-/* A TLS connection begins with these two, around the version's first byte. In a plain one the third
- * byte is 0: of a hello's length. */
-#define TLS_HANDSHAKE 0x16
-#define LOOK_BYTES    3u
-/* Room for each read of a peer's, and what of it stays when nothing is there. */
-#define READ_BYTES      (64u << 10)
+/* So much of a connection's buffer stays when it is empty. */
 #define READ_KEEP_BYTES (256u << 10)
 /* Bytes that nobody acknowledges for so long mean that the connection is dead. */
 #define USER_TIMEOUT_MS_MIN 2000u
@@ -36,9 +31,8 @@ struct peer_source {
     uv_tcp_t tcp;
     uint64_t since_ms; /* of its standing */
     uint64_t read_ms;  /* of the last read */
-    bool closing, vouched, busy;
-    bool looked;          /* at the first bytes */
-    struct peer_tls *tls; /* NULL: plain */
+    bool closing, busy;
+    struct peer_tls *tls; /* NULL before the first bytes */
     struct buf in;        /* frames */
     struct buf answer;    /* to a node that joins, as TLS sends it */
     uv_write_t write;
@@ -54,7 +48,6 @@ static void make_place(struct peer_wire *wire);
 static void allocate(uv_handle_t *handle, size_t suggested, uv_buf_t *ret_buf);
 static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf);
 static void delay_acks(struct peer_source *source);
-static bool look(struct peer_source *source);
 static bool take_sealed(struct peer_source *source, struct span bytes);
 static bool take_frames(struct peer_source *source);
 static void close_source(struct peer_source *source);
@@ -78,8 +71,6 @@ enum err peer_wire_new(struct netd_env *env, const struct config *config, const 
             (unsigned)min_u64(config->heartbeat.timeout_ms,
                               max_u64(USER_TIMEOUT_MS_MIN, 2 * config->heartbeat.interval_ms)),
     };
-    if (config->cluster.secret_file[0] != '\0')
-        peer_tls_keys_add_bare(wire->keys, span_str(config->cluster.name));
     for (unsigned i = 0; i <= SOURCE_BELIEVED; i++)
         TAILQ_INIT(&wire->sources[i].list);
     wire->unproven_max = PEER_STRANGERS_MAX;
@@ -252,12 +243,6 @@ static void rise(struct peer_source *source, enum standing standing)
     to->count++;
 }
 
-void peer_source_greet(struct peer_source *source)
-{
-    if (source->standing < SOURCE_GREETED)
-        rise(source, SOURCE_GREETED);
-}
-
 void peer_source_believe(struct peer_source *source)
 {
     if (source->standing == SOURCE_BELIEVED)
@@ -270,24 +255,14 @@ void peer_source_believe(struct peer_source *source)
         wire_add_neighbour(source->wire, (struct sockaddr *)&address);
 }
 
-void peer_source_vouch(struct peer_source *source, const uint8_t vouch[static PEER_VOUCH_BYTES])
-{
-    uv_buf_t buf = uv_buf_init((char *)(uintptr_t)vouch, PEER_VOUCH_BYTES);
-    if (source->vouched || source->closing || source->tls != NULL)
-        return;
-    source->vouched = true;
-    /* The first bytes on this way fit the socket, or else it has an error that reading meets. */
-    (void)uv_try_write((uv_stream_t *)&source->tcp, &buf, 1);
-}
-
 uint32_t peer_source_node(const struct peer_source *source)
 {
-    return source->tls != NULL ? peer_tls_node(source->tls) : PEER_NOBODY;
+    return peer_tls_node(source->tls);
 }
 
 bool peer_source_joins(const struct peer_source *source)
 {
-    return source->tls != NULL && peer_tls_joins(source->tls);
+    return peer_tls_joins(source->tls);
 }
 
 bool peer_source_answer(struct peer_source *source, struct span bytes)
@@ -315,24 +290,13 @@ static void allocate(uv_handle_t *handle, size_t suggested, uv_buf_t *ret_buf)
     (void)suggested;
     struct peer_source *source = handle->data;
     struct peer_wire *wire = source->wire;
-    if (source->tls != NULL) {
-        *ret_buf = uv_buf_init((char *)wire->sealed, sizeof wire->sealed);
-        return;
-    }
     if (wire->proving_ms != uv_now(wire->loop))
         wire->proving = 0;
     wire->proving_ms = uv_now(wire->loop);
-    if (!source->looked && source->standing == SOURCE_STRANGER && wire->proving >= PROVING_MAX) {
+    if (source->tls == NULL && source->standing == SOURCE_STRANGER && wire->proving >= PROVING_MAX)
         *ret_buf = uv_buf_init(NULL, 0); /* the next turn tells of it again */
-        return;
-    }
-    size_t room = LENGTH_BYTES + PEER_HELLO_BYTES_MAX -
-                  min_u64(source->in.len, LENGTH_BYTES + PEER_HELLO_BYTES_MAX);
-    if (source->standing == SOURCE_BELIEVED)
-        room = READ_BYTES;
-    ASSERT(room > 0); /* a stranger's full buffer is a frame, or refused */
-    ret_buf->base = (char *)buf_reserve(&source->in, room);
-    ret_buf->len = room;
+    else
+        *ret_buf = uv_buf_init((char *)wire->sealed, sizeof wire->sealed);
 }
 
 static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
@@ -340,14 +304,7 @@ static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
     struct peer_source *source = stream->data;
     if (len == 0 || len == UV_ENOBUFS)
         return;
-    bool go_on = len > 0;
-    if (go_on && source->tls != NULL) {
-        go_on = take_sealed(source, span_of((uint8_t *)buf->base, (size_t)len));
-    } else if (go_on) {
-        source->in.len += (size_t)len;
-        go_on = source->looked || look(source);
-    }
-    if (!go_on || !take_frames(source))
+    if (len < 0 || !take_sealed(source, span_of(buf->base, (size_t)len)) || !take_frames(source))
         close_source(source);
     else if (source->standing == SOURCE_BELIEVED)
         delay_acks(source);
@@ -367,26 +324,13 @@ static void delay_acks(struct peer_source *source)
     source->read_ms = now_ms;
 }
 
-static bool look(struct peer_source *source)
-{
-    const uint8_t *first = source->in.ptr;
-    if (source->in.len < LOOK_BYTES)
-        return true;
-    source->looked = true;
-    if (first[0] != TLS_HANDSHAKE || first[2] == 0)
-        return true;
-    source->wire->proving += source->standing == SOURCE_STRANGER;
-    source->tls = peer_tls_listen(source->wire->keys);
-    struct buf hello = source->in;
-    source->in = (struct buf){0};
-    bool go_on = take_sealed(source, buf_span(&hello));
-    buf_release(&hello);
-    return go_on;
-}
-
 static bool take_sealed(struct peer_source *source, struct span bytes)
 {
     const struct peer_wire_callbacks *callbacks = &source->wire->callbacks;
+    if (source->tls == NULL) {
+        source->wire->proving += source->standing == SOURCE_STRANGER;
+        source->tls = peer_tls_listen(source->wire->keys);
+    }
     struct buf out = {0};
     enum peer_refusal refusal = peer_tls_take(source->tls, bytes, &source->in, &out);
     uv_buf_t answer = uv_buf_init((char *)out.ptr, (unsigned)out.len);
@@ -395,9 +339,9 @@ static bool take_sealed(struct peer_source *source, struct span bytes)
         out.len == 0 || uv_try_write((uv_stream_t *)&source->tcp, &answer, 1) == (int)answer.len;
     buf_release(&out);
     if (refusal != PEER_OK)
-        callbacks->on_denied(callbacks->ctx, source->address, PEER_NOBODY, refusal);
-    else if (peer_tls_open(source->tls))
-        peer_source_greet(source);
+        callbacks->on_denied(callbacks->ctx, source->address, PEER_NOBODY, refusal, bytes);
+    else if (peer_tls_open(source->tls) && source->standing < SOURCE_GREETED)
+        rise(source, SOURCE_GREETED);
     return refusal == PEER_OK && sent;
 }
 

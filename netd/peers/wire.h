@@ -10,14 +10,10 @@
  *
  * Who connects to us is unproven until one of its frames is believed. It may send one small frame
  * (PEER_HELLO_BYTES_MAX) at a time, and has STRANGER_MS. There are PEER_STRANGERS_MAX places for
- * three kinds of them: strangers, connections from addresses of nodes, and those that have said a
- * hello with the right MAC. When one more comes, the oldest goes of the kind that has the most. So
+ * three kinds of them: strangers, connections from addresses of nodes, and those that have
+ * finished the handshake. When one more comes, the oldest goes of the kind that has the most. So
  * a flood of connections keeps no node out, and memory grows with what arrived, never with what was
  * announced.
- *
- * Programs before DATA_FORMAT_TLS know no TLS. They take its first bytes for a length that is too
- * large, and close. So if a node closes a connection without having sent a byte, the next try at
- * the same address is plain. Who listens sees by the first bytes what comes.
  *
  * The simulator links its own implementation of this header.
  *
@@ -47,8 +43,9 @@ struct peer_wire_callbacks {
     /* A frame, valid during the call; empty where its length can't be right. False: close. */
     bool (*on_frame)(void *ctx, struct peer_source *source, struct span frame);
     /* A connection isn't a node's, or not that node's. `node`: whom we dialled; PEER_NOBODY: it was
-     * made to us. It closes. */
-    void (*on_denied)(void *ctx, const char *address, uint32_t node, enum peer_refusal refusal);
+     * made to us, and `bytes` are the last that it sent. It closes. */
+    void (*on_denied)(void *ctx, const char *address, uint32_t node, enum peer_refusal refusal,
+                      struct span bytes);
     /* The node has proved to be at this "ip:port", where none or another one was expected. It may
      * be this node itself, or one that isn't dialled yet. The address is never a hint. */
     void (*on_found)(void *ctx, uint32_t node, const char *address);
@@ -58,8 +55,6 @@ struct peer_wire_callbacks {
     void (*on_disconnected)(void *ctx, uint32_t node);
     /* The machine at an address of the node's name was reached, and nobody listens there. */
     void (*on_refused)(void *ctx, uint32_t node);
-    /* The one thing that may come back on a connection that we made. False: it says nothing. */
-    bool (*on_vouch)(void *ctx, uint32_t node, const uint8_t vouch[static PEER_VOUCH_BYTES]);
     /* The node's connection takes the next frame. */
     void (*on_ready)(void *ctx, uint32_t node);
     /* Writes up to `max` addresses at which the node may be, best first; how many. They are tried
@@ -101,12 +96,6 @@ bool peer_wire_ready(const struct peer_wire *wire, uint32_t node);
  * it. */
 uint8_t *peer_wire_room(struct peer_wire *wire, uint32_t node, size_t len);
 void peer_wire_send(struct peer_wire *wire, uint32_t node, size_t len, bool later);
-/* All nodes know TLS: none is dialled without it any more. */
-void peer_wire_tls_only(struct peer_wire *wire);
-/* False also where there is no connection to the node. */
-bool peer_wire_is_tls(const struct peer_wire *wire, uint32_t node);
-/* The node speaks TLS: with the next tick a plain connection to it ends, and TLS is tried. */
-void peer_wire_demand_tls(struct peer_wire *wire, uint32_t node);
 /* The node seems to be there: dials it now, if a pause is all that it waits for. */
 void peer_wire_hurry(struct peer_wire *wire, uint32_t node);
 /* Every tick: looks whether the connection to the node leads to it. Where there are hints, or the
@@ -119,13 +108,9 @@ bool peer_wire_by_hint(const struct peer_wire *wire, uint32_t node);
 /* "ip:port" of the connection to the node, "" where there is none. Static until the next turn. */
 const char *peer_wire_address(const struct peer_wire *wire, uint32_t node);
 
-/* It has said a true hello, perhaps a recorded one: strangers don't take its place. */
-void peer_source_greet(struct peer_source *source);
 /* It is a peer's: it may stay, and send large frames. */
 void peer_source_believe(struct peer_source *source);
-/* Sends it back on this connection, the first time. Not by TLS, whose handshake says as much. */
-void peer_source_vouch(struct peer_source *source, const uint8_t vouch[static PEER_VOUCH_BYTES]);
-/* The node that has proved by TLS to be at its other end. PEER_NOBODY: it is plain. */
+/* The node that has proved by TLS to be at its other end. */
 uint32_t peer_source_node(const struct peer_source *source);
 /* It comes from a node that wants to join (netd/peers/join.h). */
 bool peer_source_joins(const struct peer_source *source);

@@ -28,8 +28,7 @@ struct dial {
     struct peer_wire *wire;
     uint32_t node; /* of a seed: its place in network.peers */
     bool is_seed;
-    uint32_t expected; /* by the handshake at hand: `node`, PEER_WHO, or a guess */
-    uint32_t guess;    /* the search for the next one begins at this node */
+    uint32_t expected;              /* by the handshake at hand: `node` or PEER_WHO */
     const struct config_peer *peer; /* NULL: it has no name, only hints */
     enum dial_state state;
     uint64_t since_ms;     /* of this state */
@@ -45,24 +44,18 @@ struct dial {
     /* One round of tries: the name's addresses, then the learned ones, then hints. */
     struct sockaddr_storage addresses[PEER_ADDRESSES_MAX + PEER_HEARD_MAX + PEER_HINTS_MAX];
     unsigned heard_from, hints_from, address_count, address_next;
-    bool proven;               /* the connection is right; else the round goes on after it */
-    bool vouched;              /* the node has answered on it */
-    uint64_t patient_until_ms; /* for a session by the address that was vouched for; 0: it wasn't */
+    bool proven;                    /* the connection is right; else the round goes on after it */
     char address[ADDRESS_TEXT_LEN]; /* of the connection */
     uv_getaddrinfo_t resolve;
     uv_tcp_t tcp;
     uv_connect_t connect;
     uv_write_t write;
-    uint8_t vouch[PEER_VOUCH_BYTES + 1]; /* what the other side sends, and a byte too many */
-    size_t vouch_len;
     struct buf out; /* length and frame on their way */
     bool writing;
-    struct peer_tls *tls; /* NULL: this connection is plain */
+    struct peer_tls *tls; /* NULL before the handshake */
     struct buf sealed;    /* `out` as TLS sends it */
-    bool answered;        /* something came back on this connection */
-    bool plain;           /* the next one: the node has closed a TLS connection without a byte */
     bool is_retry;        /* the next one goes to the same address, without the pause */
-    bool unwanted;        /* it ends: it is plain in vain, or leads to another machine */
+    bool unwanted;        /* it ends: it may lead to another machine */
     unsigned secret;      /* which one the node takes, as far as is known */
 };
 
@@ -70,7 +63,7 @@ struct dial {
 enum standing {
     SOURCE_STRANGER,  /* nothing */
     SOURCE_NEIGHBOUR, /* it comes from an address where a node may be, or was */
-    SOURCE_GREETED,   /* it has said a true hello, which may be a recording */
+    SOURCE_GREETED,   /* it has finished the handshake, but has no session */
     SOURCE_BELIEVED,  /* it is a node's */
 };
 
@@ -90,7 +83,6 @@ struct peer_wire {
     const struct log *log;
     struct peer_wire_callbacks callbacks;
     struct peer_tls_keys *keys;
-    bool tls_only; /* all nodes know TLS: none is dialled without */
     uv_tcp_t listener;
     struct sources sources[SOURCE_BELIEVED + 1];
     unsigned unproven_max;                  /* of those below SOURCE_BELIEVED */
@@ -123,9 +115,8 @@ void addresses_collect(struct dial *dial);
 bool addresses_is_hint(const struct dial *dial);
 /* The connection at hand has a session, so the other learned addresses are dropped. */
 void addresses_on_proven(struct dial *dial);
-/* The address at hand has refused a handshake that expected `refused`. Returns whom the next one
- * there expects, or PEER_NOBODY if the address is given up for this round. */
-uint32_t addresses_expect_next(struct dial *dial, uint32_t refused);
+/* Whether a connection to some node uses this address, so that nobody needs to ask who is there. */
+bool addresses_is_in_use(const struct peer_wire *wire, const struct sockaddr_storage *address);
 
 /* The address of the try at hand. */
 static inline const struct sockaddr_storage *addresses_current(const struct dial *dial)

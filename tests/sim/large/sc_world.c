@@ -94,7 +94,7 @@ static void on_frame(struct machine *machine, struct span frame)
     ASSERT(peer_frame_head(frame, &head) == PEER_OK);
     if ((head.flags & (PEER_HELLO | PEER_PROBE)) != 0)
         return;
-    ASSERT(peer_frame_open(frame, &head, NULL, &scale_of(machine)->unpacked, &body) == PEER_OK);
+    ASSERT(peer_frame_open(frame, &head, &scale_of(machine)->unpacked, &body) == PEER_OK);
     while (msg_unpack(&body, &msg) == ERR_OK) {
         counted->ticks_out += msg.tag == TAG_item && msg.u.item.kind == RELAY_TICK;
         counted->gossip_frames_out += msg.tag == TAG_gossip;

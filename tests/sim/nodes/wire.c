@@ -290,11 +290,6 @@ static void lose(struct peer_source *connection)
 
 /* --- who is at the other end --- */
 
-bool peer_wire_is_tls(const struct peer_wire *wire, uint32_t node)
-{
-    return wire->nodes[node].connection != NULL;
-}
-
 const char *peer_wire_address(const struct peer_wire *wire, uint32_t node)
 {
     return wire->nodes[node].connection != NULL ? wire->nodes[node].address : "";

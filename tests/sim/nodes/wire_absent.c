@@ -1,6 +1,6 @@
 /* Stubs the parts of netd/peers/wire.h and netd/discovery/mdns.h that have nothing to do in the
  * simulators of whole nodes, so that the core of netd, a node's network process, links. There,
- * addresses never change, all nodes speak TLS, and no connection is unauthenticated. */
+ * addresses never change, and no connection is unauthenticated. */
 #include "common/assert.h"
 #include "netd/discovery/mdns.h"
 #include "netd/peers/wire.h"
@@ -10,8 +10,6 @@
 /* clang-format off */
 void peer_wire_heard_at(struct peer_wire *wire, uint32_t node, const char *address) {}
 void peer_wire_ask(struct peer_wire *wire, unsigned seed, const struct config_peer *name) {}
-void peer_wire_tls_only(struct peer_wire *wire) {}
-void peer_source_greet(struct peer_source *source) {}
 void peer_source_believe(struct peer_source *source) {}
 bool peer_wire_by_heard(const struct peer_wire *wire, uint32_t node) { return false; }
 bool peer_wire_by_hint(const struct peer_wire *wire, uint32_t node) { return false; }
@@ -21,10 +19,7 @@ const struct sockaddr *peer_wire_judge(struct peer_wire *wire, uint32_t node, bo
 
 /* Never called. */
 void peer_wire_close(struct peer_wire *wire) { abort(); }
-void peer_wire_demand_tls(struct peer_wire *wire, uint32_t node) { abort(); }
 bool peer_source_answer(struct peer_source *source, struct span bytes) { abort(); }
-void peer_source_vouch(struct peer_source *source, const uint8_t vouch[static PEER_VOUCH_BYTES])
-{ abort(); }
 struct mdns *mdns_new(struct netd_env *env, const struct config *config, const struct log *log,
                       const struct uuid *cluster_id) { abort(); }
 void mdns_close(struct mdns *mdns) { abort(); }

@@ -8,8 +8,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/data_format.h"
-#include "netd/peers/session.h"
 #include "netd/peers/tls.h"
 #include "tests/unit/deadline.h"
 #include "tests/unit/netd/peers_support.h"
@@ -103,30 +101,40 @@ START_TEST(a_known_address_has_places_of_its_own)
 }
 END_TEST
 
-/* A node that isn't heard yet, because it waits for our answer; strangers come from its address. */
-START_TEST(a_true_hello_has_a_place_of_its_own)
+static struct {
+    int fd;
+    struct peer_tls *tls;
+} dialler;
+
+static bool has_shaken_hands(struct test_cluster *)
+{
+    uint8_t bytes[4096];
+    struct buf said = {0}, out = {0};
+    const ssize_t len = recv(dialler.fd, bytes, sizeof bytes, MSG_DONTWAIT);
+    const struct span got = span_of(bytes, len > 0 ? (size_t)len : 0);
+    ck_assert_int_eq(peer_tls_take(dialler.tls, got, &said, &out), PEER_OK);
+    if (out.len > 0)
+        ck_assert_int_eq(send(dialler.fd, out.ptr, out.len, 0), (ssize_t)out.len);
+    buf_release(&said);
+    buf_release(&out);
+    return peer_tls_open(dialler.tls);
+}
+
+/* A node that has proved the secret, but has no session yet; strangers come from its address. */
+START_TEST(a_finished_handshake_has_a_place_of_its_own)
 {
     start_two();
-    struct peer_identity node = {.cluster_id = uuid_of_cluster(span_str("sierradb")),
-                                 .secret = span_str("the secret of the test"),
-                                 .node = 2,
-                                 .boot = 12,
-                                 .settings = peer_settings_own(&cluster.nodes[0].config, false, 1)};
-    node.settings.knows = DATA_FORMAT_FIRST; /* TLS has its place when it has proved the secret */
-    struct peer_key *key = peer_hello_key_new(&node);
-    struct peer_session session;
-    uint8_t frame[4 + PEER_HELLO_BYTES_MAX];
-    peer_session_init(&session, &node, key, 0, (struct uuid){{1}});
-    size_t len = peer_session_seal_hello(&session, false, frame + 4);
-    store_u32(frame, (uint32_t)len);
-    int fd = test_connect(&cluster, 0);
-    ck_assert_int_eq(send(fd, frame, 4 + len, 0), (ssize_t)(4 + len));
+    struct peer_tls_keys *keys = peer_tls_keys_new(span_str("the secret of the test"), span_str(""),
+                                                   span_str("sierradb"), 2, PEER_KEY_BYTES_MAX);
+    dialler.fd = test_connect(&cluster, 0);
+    dialler.tls = peer_tls_dial(keys, 0, 0);
+    test_run_until(&cluster, has_shaken_hands);
     test_run_for(&cluster, 50);
     pass_strangers(300, false);
-    ck_assert(is_open(fd));
-    close(fd);
-    peer_session_release(&session);
-    peer_key_free(key);
+    ck_assert(is_open(dialler.fd));
+    close(dialler.fd);
+    peer_tls_free(dialler.tls);
+    peer_tls_keys_free(keys);
 }
 END_TEST
 
@@ -202,7 +210,7 @@ int main(void)
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_set_timeout(tcase, 60);
     tcase_add_test(tcase, a_known_address_has_places_of_its_own);
-    tcase_add_test(tcase, a_true_hello_has_a_place_of_its_own);
+    tcase_add_test(tcase, a_finished_handshake_has_a_place_of_its_own);
     SLOW(tcase_add_loop_test(tcase, a_node_that_starts_in_a_flood_gets_in, 0, 4));
     return run_case(tcase);
 }

@@ -1,4 +1,4 @@
-/* Frames between nodes: round trips, every byte changed, every length cut, sizes that lie. */
+/* Frames between nodes: round trips, every length cut, sizes that lie. */
 #include "netd/peers/frame.h"
 
 #include <lz4.h>
@@ -7,7 +7,6 @@
 #include "tests/sim/prng.h"
 #include "tests/unit/run.h"
 
-static struct peer_key *key;
 static struct buf scratch;
 static uint8_t frame[PEER_FRAME_BYTES_MAX + 64];
 static uint8_t body[PEER_BODY_BYTES_MAX];
@@ -23,14 +22,8 @@ static const struct peer_head head = {
     .number = 3,
 };
 
-static void setup(void)
-{
-    key = peer_key_new(span_str("a secret"), "label", span_str("context"));
-}
-
 static void teardown(void)
 {
-    peer_key_free(key);
     buf_release(&scratch);
 }
 
@@ -47,7 +40,7 @@ static enum peer_refusal open_frame(struct span bytes, struct span *ret_body)
 {
     struct peer_head got;
     enum peer_refusal refusal = peer_frame_head(bytes, &got);
-    return refusal != PEER_OK ? refusal : peer_frame_open(bytes, &got, key, &scratch, ret_body);
+    return refusal != PEER_OK ? refusal : peer_frame_open(bytes, &got, &scratch, ret_body);
 }
 
 START_TEST(what_is_sealed_opens)
@@ -57,12 +50,12 @@ START_TEST(what_is_sealed_opens)
     for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
         for (int noise = 0; noise < 2; noise++) {
             struct span given = fill(sizes[i], noise == 1), got;
-            size_t len = peer_frame_seal(&head, key, given, frame);
+            size_t len = peer_frame_seal(&head, given, frame);
             struct peer_head back;
             ck_assert_uint_le(len, peer_frame_bytes_max(given.len));
             ck_assert_int_eq(peer_frame_head(span_of(frame, len), &back), PEER_OK);
             bool shorter = noise == 0 && given.len > 15;
-            ck_assert_uint_eq(back.flags, shorter ? PEER_LZ4 : 0);
+            ck_assert_uint_eq(back.flags, PEER_TLS | (shorter ? PEER_LZ4 : 0));
             ck_assert_uint_eq(back.version, PEER_FRAME_VERSION);
             ck_assert(uuid_equal(&back.cluster_id, &head.cluster_id));
             ck_assert_uint_eq(back.from_node, head.from_node);
@@ -71,8 +64,7 @@ START_TEST(what_is_sealed_opens)
             ck_assert_uint_eq(back.to_boot, head.to_boot);
             ck_assert_uint_eq(back.session, head.session);
             ck_assert_uint_eq(back.number, head.number);
-            ck_assert_int_eq(peer_frame_open(span_of(frame, len), &back, key, &scratch, &got),
-                             PEER_OK);
+            ck_assert_int_eq(peer_frame_open(span_of(frame, len), &back, &scratch, &got), PEER_OK);
             ck_assert(span_equal(got, given));
             if (shorter)
                 ck_assert_uint_lt(len, given.len / 8);
@@ -81,30 +73,11 @@ START_TEST(what_is_sealed_opens)
 }
 END_TEST
 
-/* Each bit of a plain and of a compressed frame. */
-START_TEST(no_byte_may_change)
-{
-    struct span given = fill(_i == 0 ? 200 : 6000, false), got;
-    size_t len = peer_frame_seal(&head, key, given, frame);
-    ck_assert_int_eq(open_frame(span_of(frame, len), &got), PEER_OK);
-    unsigned refused = 0;
-    for (size_t at = 0; at < len; at++) {
-        for (unsigned bit = 0; bit < 8; bit++) {
-            frame[at] ^= (uint8_t)(1u << bit);
-            refused += open_frame(span_of(frame, len), &got) != PEER_OK;
-            frame[at] ^= (uint8_t)(1u << bit);
-        }
-    }
-    ck_assert_uint_eq(refused, 8 * len);
-    ck_assert_int_eq(open_frame(span_of(frame, len), &got), PEER_OK);
-}
-END_TEST
-
 /* In memory of exactly its size, so that ASan sees a read behind it. */
 START_TEST(no_length_but_its_own)
 {
     struct span given = fill(_i == 0 ? 200 : 6000, false), got;
-    size_t len = peer_frame_seal(&head, key, given, frame);
+    size_t len = peer_frame_seal(&head, given, frame);
     for (size_t cut = 0; cut < len + 64; cut++) {
         if (cut == len)
             continue;
@@ -119,58 +92,22 @@ START_TEST(no_length_but_its_own)
 }
 END_TEST
 
-START_TEST(keys_differ_by_secret_label_and_context)
+/* Nodes of all releases must derive the same ids. The number is from Python's hmac. */
+START_TEST(an_id_is_hmac_sha256_of_label_and_context)
 {
-    struct span given = fill(50, false), got;
-    struct peer_head back;
-    size_t len = peer_frame_seal(&head, key, given, frame);
-    ck_assert_int_eq(peer_frame_head(span_of(frame, len), &back), PEER_OK);
-    struct peer_key *others[] = {
-        peer_key_new(span_str("A secret"), "label", span_str("context")),
-        peer_key_new(span_str("a secret"), "labe", span_str("lcontext")),
-        peer_key_new(span_str("a secret"), "label", span_str("contexT")),
-        peer_key_new(span_str("a secret"), "label", span_str("")),
-        peer_key_new(span_str(""), "label", span_str("context")),
-    };
-    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
-        ck_assert_int_eq(peer_frame_open(span_of(frame, len), &back, others[i], &scratch, &got),
-                         PEER_REFUSED_MAC);
-        peer_key_free(others[i]);
-    }
-    /* Each use begins anew. */
-    ck_assert_int_eq(peer_frame_open(span_of(frame, len), &back, key, &scratch, &got), PEER_OK);
-    ck_assert_uint_ne(peer_key_number(span_str("s"), "label", span_str("1")),
-                      peer_key_number(span_str("s"), "label", span_str("2")));
+    ck_assert_uint_eq(peer_key_number("label", span_str("context")), 0xc84032bed2565a22u);
 }
 END_TEST
 
-/* The key is HMAC-SHA256(secret, label NUL context), the MAC HMAC-SHA256 by that key: as computed
- * by another implementation (Python's hmac). */
-START_TEST(the_mac_is_hmac_sha256)
-{
-    static const uint8_t expected[PEER_MAC_BYTES] = {
-        0xd8, 0x9d, 0x42, 0x54, 0x23, 0x79, 0x2a, 0xfd, 0xba, 0x1d, 0xbf,
-        0x93, 0x42, 0xeb, 0x34, 0x09, 0xaf, 0x51, 0x89, 0xf4, 0xb9, 0xd8,
-        0x2e, 0x76, 0x95, 0xce, 0x7e, 0xa4, 0x8b, 0x1e, 0xed, 0x16,
-    };
-    struct span given = span_str("x");
-    size_t len = peer_frame_seal(&head, key, given, frame);
-    ck_assert_uint_eq(len, PEER_HEAD_BYTES + 1 + PEER_MAC_BYTES);
-    ck_assert(memcmp(frame + len - PEER_MAC_BYTES, expected, sizeof expected) == 0);
-}
-END_TEST
-
-/* A frame as no honest node makes it, with the right MAC: of a member that was taken over. */
+/* A frame as no honest node makes it. */
 static struct span seal_raw(uint16_t flags, uint32_t raw_bytes, struct span bytes)
 {
-    peer_frame_seal(&head, key, span_str("x"), frame);
-    store_u16(frame + 6, flags);
+    peer_frame_seal(&head, span_str("x"), frame);
+    store_u16(frame + 6, flags | PEER_TLS);
     store_u32(frame + 64, raw_bytes);
     if (bytes.len > 0)
         memcpy(frame + PEER_HEAD_BYTES, bytes.ptr, bytes.len);
-    peer_key_mac(key, span_of(frame, PEER_HEAD_BYTES + bytes.len),
-                 frame + PEER_HEAD_BYTES + bytes.len);
-    return span_of(frame, PEER_HEAD_BYTES + bytes.len + PEER_MAC_BYTES);
+    return span_of(frame, PEER_HEAD_BYTES + bytes.len);
 }
 
 START_TEST(blocks_unpack_to_what_was_said_or_not_at_all)
@@ -223,20 +160,21 @@ START_TEST(sizes_and_flags_fit_one_another)
     ck_assert_int_eq(open_frame(seal_raw(0, 99, bytes), &got), PEER_REFUSED_SIZE);
     ck_assert_int_eq(open_frame(seal_raw(0, 101, bytes), &got), PEER_REFUSED_SIZE);
     ck_assert_int_eq(open_frame(seal_raw(PEER_LZ4, 100, bytes), &got), PEER_REFUSED_SIZE);
-    ck_assert_int_eq(open_frame(seal_raw(4, 100, bytes), &got), PEER_REFUSED_SIZE);
+    struct span without_flag = seal_raw(0, 100, bytes);
+    store_u16(frame + 6, 0);
+    ck_assert_int_eq(open_frame(without_flag, &got), PEER_REFUSED_SIZE);
     ck_assert_int_eq(open_frame(seal_raw(0x8000, 100, bytes), &got), PEER_REFUSED_SIZE);
     /* A hello has no session and is for no boot; all others have one. */
     ck_assert_int_eq(open_frame(seal_raw(PEER_HELLO, 100, bytes), &got), PEER_REFUSED_SIZE);
     seal_raw(PEER_HELLO, 100, bytes);
     memset(frame + 40, 0, 16);
-    peer_key_mac(key, span_of(frame, PEER_HEAD_BYTES + 100), frame + PEER_HEAD_BYTES + 100);
-    struct span hello = span_of(frame, PEER_HEAD_BYTES + 100 + PEER_MAC_BYTES);
+    struct span hello = span_of(frame, PEER_HEAD_BYTES + 100);
     ck_assert_int_eq(open_frame(hello, &got), PEER_OK);
-    store_u16(frame + 6, 0);
+    store_u16(frame + 6, PEER_TLS);
     ck_assert_int_eq(open_frame(hello, &got), PEER_REFUSED_SIZE);
-    store_u16(frame + 6, PEER_HELLO);
+    store_u16(frame + 6, PEER_HELLO | PEER_TLS);
     store_u32(frame + 64, 1000);
-    hello.len = PEER_HEAD_BYTES + 1000 + PEER_MAC_BYTES;
+    hello.len = PEER_HEAD_BYTES + 1000;
     ck_assert_int_eq(open_frame(hello, &got), PEER_REFUSED_SIZE);
     /* Without a body there is nothing to say. */
     ck_assert_int_eq(open_frame(seal_raw(0, 0, span_of(NULL, 0)), &got), PEER_REFUSED_LENGTH);
@@ -258,12 +196,10 @@ END_TEST
 int main(void)
 {
     TCase *tcase = tcase_create("peer_frame");
-    tcase_add_checked_fixture(tcase, setup, teardown);
+    tcase_add_checked_fixture(tcase, NULL, teardown);
     tcase_add_test(tcase, what_is_sealed_opens);
-    tcase_add_loop_test(tcase, no_byte_may_change, 0, 2);
     tcase_add_loop_test(tcase, no_length_but_its_own, 0, 2);
-    tcase_add_test(tcase, keys_differ_by_secret_label_and_context);
-    tcase_add_test(tcase, the_mac_is_hmac_sha256);
+    tcase_add_test(tcase, an_id_is_hmac_sha256_of_label_and_context);
     tcase_add_test(tcase, blocks_unpack_to_what_was_said_or_not_at_all);
     tcase_add_test(tcase, bombs_cost_no_memory);
     tcase_add_test(tcase, sizes_and_flags_fit_one_another);

@@ -10,7 +10,6 @@
 /* A node with its session with the other one. */
 struct side {
     struct peer_identity own;
-    struct peer_key *hello_key;
     struct peer_session session;
     struct prng prng;
     struct buf scratch;
@@ -34,13 +33,11 @@ static struct uuid nonce_of(struct side *side)
     return nonce;
 }
 
-static void start(struct side *side, uint32_t node, uint64_t boot, const char *secret,
-                  const char *cluster)
+static void start(struct side *side, uint32_t node, uint64_t boot, const char *cluster)
 {
     *side = (struct side){.prng = {.state = 1000 * boot + node}};
     side->own = (struct peer_identity){
         .cluster_id = uuid_of_cluster(span_str(cluster)),
-        .secret = span_str(secret),
         .node = node,
         .boot = boot,
         .age_ms = 7,
@@ -53,21 +50,18 @@ static void start(struct side *side, uint32_t node, uint64_t boot, const char *s
                      .knows = 2,
                      .format = 1},
     };
-    side->hello_key = peer_hello_key_new(&side->own);
-    peer_session_init(&side->session, &side->own, side->hello_key, 1 - node, nonce_of(side));
+    peer_session_init(&side->session, &side->own, 1 - node, nonce_of(side));
 }
 
 static void stop(struct side *side)
 {
-    peer_session_release(&side->session);
-    peer_key_free(side->hello_key);
     buf_release(&side->scratch);
 }
 
 static void setup(void)
 {
-    start(&a, 0, 10, "0123456789abcdef", "c");
-    start(&b, 1, 20, "0123456789abcdef", "c");
+    start(&a, 0, 10, "c");
+    start(&b, 1, 20, "c");
 }
 
 static void teardown(void)
@@ -79,7 +73,7 @@ static void teardown(void)
 static struct frame hello(struct side *from)
 {
     struct frame frame;
-    frame.len = peer_session_seal_hello(&from->session, false, frame.bytes);
+    frame.len = peer_session_seal_hello(&from->session, frame.bytes);
     return frame;
 }
 
@@ -98,10 +92,10 @@ static enum peer_refusal receive(struct side *to, const struct frame *frame)
     to->result = (struct peer_hello_result){0};
     enum peer_refusal refusal = peer_session_sender(&to->own, 2, bytes, &head);
     if (refusal == PEER_OK)
-        refusal = peer_session_open(&to->session, &head, false, bytes, &to->scratch, &to->body);
+        refusal = peer_session_open(&to->session, &head, bytes, &to->scratch, &to->body);
     if (refusal == PEER_OK && (head.flags & PEER_HELLO) != 0) {
         struct msg_peer_hello said;
-        refusal = peer_session_on_hello(&to->session, &head, false, to->body, nonce_of(to),
+        refusal = peer_session_on_hello(&to->session, &head, to->body, nonce_of(to),
                                         &to->result, &said);
         to->ended += to->result.ended;
         to->opened += to->result.opened;
@@ -241,61 +235,21 @@ START_TEST(a_missing_frame_ends_the_session_on_both_sides)
 }
 END_TEST
 
-/* Who can't make a MAC can't end a session by a wrong number either. */
-START_TEST(a_forged_number_changes_nothing)
-{
-    shake_hands(&a, &b);
-    struct frame good = data(&a, "x"), forged = good;
-    for (uint64_t number = 0; number < 20; number++) {
-        store_u64(forged.bytes + 56, number);
-        enum peer_refusal refusal = receive(&b, &forged);
-        if (number != load_u64(good.bytes + 56))
-            ck_assert(refusal == PEER_REFUSED_REPLAY || refusal == PEER_REFUSED_MAC);
-        if (number == load_u64(good.bytes + 56))
-            ck_assert_int_eq(refusal, PEER_OK);
-    }
-    check_both_talk();
-    ck_assert_uint_eq(a.ended + b.ended, 0);
-}
-END_TEST
-
-/* Every bit of a hello and of a session's frame, at a node that has a session and at one that has
- * none. */
-START_TEST(nothing_altered_is_believed)
-{
-    struct frame good = hello(&b);
-    for (int open = 0; open < 2; open++) {
-        for (size_t bit = 0; bit < good.len * 8; bit++) {
-            struct frame altered = good;
-            altered.bytes[bit / 8] ^= (uint8_t)(1u << bit % 8);
-            ck_assert_int_ne(receive(&a, &altered), PEER_OK);
-        }
-        ck_assert_int_eq(receive(&a, &good), PEER_OK);
-        if (open == 0)
-            shake_hands(&a, &b);
-        good = data(&b, "something that a node says");
-    }
-    ck_assert_uint_eq(a.ended, 0);
-}
-END_TEST
-
 START_TEST(strangers_are_refused)
 {
     static const struct {
-        const char *secret, *cluster;
+        const char *cluster;
         uint32_t node;
         enum peer_refusal refusal;
     } strangers[] = {
-        {"0123456789abcdeF", "c", 1, PEER_REFUSED_MAC},
-        {"", "c", 1, PEER_REFUSED_MAC},
-        {"0123456789abcdef", "d", 1, PEER_REFUSED_CLUSTER},
-        {"0123456789abcdef", "c", 0, PEER_REFUSED_FROM_NODE},
-        {"0123456789abcdef", "c", 2, PEER_REFUSED_FROM_NODE},
-        {"0123456789abcdef", "c", UINT32_MAX, PEER_REFUSED_FROM_NODE},
+        {"d", 1, PEER_REFUSED_CLUSTER},
+        {"c", 0, PEER_REFUSED_FROM_NODE},
+        {"c", 2, PEER_REFUSED_FROM_NODE},
+        {"c", UINT32_MAX, PEER_REFUSED_FROM_NODE},
     };
     for (size_t i = 0; i < sizeof strangers / sizeof *strangers; i++) {
         struct side stranger;
-        start(&stranger, strangers[i].node, 99, strangers[i].secret, strangers[i].cluster);
+        start(&stranger, strangers[i].node, 99, strangers[i].cluster);
         stranger.session.peer = 0;
         struct frame frame = hello(&stranger);
         ck_assert_int_eq(receive(&a, &frame), strangers[i].refusal);
@@ -347,7 +301,7 @@ START_TEST(recordings_convince_nobody)
     }
     /* a's next process has forgotten the numbers, but its nonces are new. */
     stop(&a);
-    start(&a, 0, 11, "0123456789abcdef", "c");
+    start(&a, 0, 11, "c");
     for (unsigned i = 0; i < count; i++) {
         enum peer_refusal refusal = receive(&a, &kept[i]);
         ck_assert(refusal == PEER_OK ? a.result.answer : refusal == PEER_REFUSED_TO_BOOT);
@@ -386,7 +340,7 @@ START_TEST(a_new_process_replaces_the_old_one)
     struct frame old_hello = hello(&b);
     struct frame old_data = data(&b, "late");
     stop(&b);
-    start(&b, 1, 21, "0123456789abcdef", "c");
+    start(&b, 1, 21, "c");
     shake_hands(&b, &a);
     ck_assert_uint_eq(a.ended, 1);
     ck_assert_uint_eq(a.opened, 2);
@@ -397,7 +351,7 @@ START_TEST(a_new_process_replaces_the_old_one)
     /* And what a said to the old one. */
     stop(&b);
     struct frame to_old = data(&a, "for boot 21");
-    start(&b, 1, 22, "0123456789abcdef", "c");
+    start(&b, 1, 22, "c");
     ck_assert_int_eq(receive(&b, &to_old), PEER_REFUSED_TO_BOOT);
 }
 END_TEST
@@ -408,7 +362,7 @@ START_TEST(an_unproven_hello_changes_nothing)
 {
     shake_hands(&a, &b);
     struct side other;
-    start(&other, 1, 500, "0123456789abcdef", "c");
+    start(&other, 1, 500, "c");
     struct frame frame = hello(&other);
     ck_assert_int_eq(receive(&a, &frame), PEER_OK);
     ck_assert(a.result.answer && !a.result.ended && !a.result.opened);
@@ -422,7 +376,7 @@ START_TEST(an_old_boot_gets_in_only_when_nobody_else_is)
 {
     shake_hands(&a, &b);
     struct side old;
-    start(&old, 1, 5, "0123456789abcdef", "c");
+    start(&old, 1, 5, "c");
     old.session.heard_nonce = a.session.nonce;
     struct frame frame = hello(&old);
     ck_assert_int_eq(receive(&a, &frame), PEER_REFUSED_OLD_BOOT);
@@ -460,7 +414,7 @@ START_TEST(one_side_forgets_and_both_begin_again)
 }
 END_TEST
 
-/* A body with a right MAC that is no hello. */
+/* A body that is no hello. */
 START_TEST(a_hello_is_a_hello)
 {
     struct peer_head head = {.cluster_id = b.own.cluster_id,
@@ -475,7 +429,7 @@ START_TEST(a_hello_is_a_hello)
     buf_append(&bodies[2], "\x93\x50\xc4", 3);
     for (int i = 0; i < 3; i++) {
         struct frame frame;
-        frame.len = peer_frame_seal(&head, b.hello_key, buf_span(&bodies[i]), frame.bytes);
+        frame.len = peer_frame_seal(&head, buf_span(&bodies[i]), frame.bytes);
         ck_assert_int_eq(receive(&a, &frame), PEER_REFUSED_BODY);
         buf_release(&bodies[i]);
     }
@@ -521,14 +475,10 @@ START_TEST(a_program_that_does_not_know_the_data_is_refused)
 }
 END_TEST
 
-/* 0.1.0 doesn't look at formats: it would open a session as soon as its nonce is echoed. */
-START_TEST(a_program_that_cannot_be_told_hears_no_echo)
+/* The old node finds nothing wrong, so it would open a session as soon as its nonce is echoed. */
+START_TEST(an_old_release_hears_no_echo)
 {
-    b.own.settings.knows = b.own.settings.format = 1;
-    shake_hands(&a, &b);
-    check_both_talk();
-    a.own.settings.format = 2;
-    peer_session_end(&a.session, nonce_of(&a));
+    b.own.version = span_str("0.6.0");
     for (int i = 0; i < 5; i++) {
         struct frame frame = hello(&b);
         ck_assert_int_eq(receive(&a, &frame), PEER_REFUSED_SETTINGS);
@@ -536,39 +486,8 @@ START_TEST(a_program_that_cannot_be_told_hears_no_echo)
         ck_assert_int_eq(receive(&b, &frame), PEER_OK);
         ck_assert(!a.session.open && !b.session.open);
     }
-    b.own.settings.knows = 2;
+    b.own.version = span_str("0.7.0");
     shake_hands(&b, &a);
-    check_both_talk();
-}
-END_TEST
-
-START_TEST(who_knows_the_secret_may_vouch)
-{
-    uint8_t vouch[PEER_VOUCH_BYTES];
-    struct msg_peer_hello said = {.nonce = a.session.nonce};
-    peer_session_vouch(&b.session, &said, vouch);
-    ck_assert(peer_session_vouched(&a.session, vouch));
-    /* For this hello alone, of this sender alone. */
-    ck_assert(!peer_session_vouched(&b.session, vouch));
-    for (size_t i = 0; i < sizeof vouch; i++) {
-        vouch[i] ^= 1;
-        ck_assert(!peer_session_vouched(&a.session, vouch));
-        vouch[i] ^= 1;
-    }
-    struct uuid nonce = a.session.nonce;
-    a.session.nonce.bytes[0] ^= 1;
-    ck_assert(!peer_session_vouched(&a.session, vouch));
-    a.session.nonce = nonce;
-    a.session.peer = 5;
-    ck_assert(!peer_session_vouched(&a.session, vouch));
-    a.session.peer = 1;
-    ck_assert(peer_session_vouched(&a.session, vouch));
-    /* Nor is what a node says of itself, or a frame's end, such an answer. */
-    peer_session_vouch(&a.session, &said, vouch);
-    ck_assert(!peer_session_vouched(&a.session, vouch));
-    struct frame frame = hello(&b);
-    ck_assert(!peer_session_vouched(&a.session, frame.bytes + frame.len - PEER_VOUCH_BYTES));
-    ck_assert_uint_eq(shake_hands(&a, &b), 4);
     check_both_talk();
 }
 END_TEST
@@ -600,8 +519,6 @@ int main(void)
     tcase_add_loop_test(tcase, lost_hellos_only_cost_time, 0, 200);
     tcase_add_test(tcase, a_frame_counts_once);
     tcase_add_test(tcase, a_missing_frame_ends_the_session_on_both_sides);
-    tcase_add_test(tcase, a_forged_number_changes_nothing);
-    tcase_add_test(tcase, nothing_altered_is_believed);
     tcase_add_test(tcase, strangers_are_refused);
     tcase_add_test(tcase, recordings_convince_nobody);
     tcase_add_test(tcase, frames_that_are_lost_with_the_first_hello_end_the_session);
@@ -612,8 +529,7 @@ int main(void)
     tcase_add_test(tcase, a_hello_is_a_hello);
     tcase_add_test(tcase, other_settings_are_refused_on_both_sides);
     tcase_add_test(tcase, a_program_that_does_not_know_the_data_is_refused);
-    tcase_add_test(tcase, a_program_that_cannot_be_told_hears_no_echo);
-    tcase_add_test(tcase, who_knows_the_secret_may_vouch);
+    tcase_add_test(tcase, an_old_release_hears_no_echo);
     tcase_add_test(tcase, lz4_rests_behind_a_frame_that_stays_large);
     return run_case(tcase);
 }

@@ -7,7 +7,6 @@
 #include "netd/peers/settings.h"
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "tests/unit/run.h"
 
 static const struct peer_settings usual = {.node_count = 3,
@@ -52,22 +51,35 @@ START_TEST(numbers_that_differ_are_named)
 }
 END_TEST
 
-/* A program that knows only format 1 is "deaf": too old to be told why it is refused. */
 START_TEST(an_old_program_is_told_what_to_do)
 {
     struct peer_settings old = usual, first = usual;
     old.knows = old.format = 1;
     ck_assert(peer_settings_own_wrong(&old, &usual) && !peer_settings_own_wrong(&usual, &old));
-    ck_assert(peer_settings_deaf(&usual, &old));
     check_explained(&usual, &old,
                     "this node refuses node 1, which runs 9.1.0: the cluster's data has format 2; "
-                    "upgrade that node to 0.2.0 or newer");
+                    "upgrade that node to " SIERRADB_VERSION);
     check_explained(&old, &usual,
                     "node 1 refuses this node, which runs " SIERRADB_VERSION
                     ": the cluster's data has format 2; upgrade this node to 9.1.0");
     /* The two nodes work together until something newer is stored. */
     first.format = 1;
-    ck_assert(peer_settings_agree(&first, &old) && !peer_settings_deaf(&first, &old));
+    ck_assert(peer_settings_agree(&first, &old));
+}
+END_TEST
+
+START_TEST(releases_are_compared_by_their_numbers)
+{
+    static const struct {
+        const char *version;
+        bool is_too_old;
+    } cases[] = {{"0.1.0", true},  {"0.6.0", true},  {"0.6.12", true},  {"", true},
+                 {"0.7.0", false}, {"0.7.1", false}, {"0.10.0", false}, {"1.0.0", false}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        const struct msg_peer_hello hello = {.version = span_str(cases[i].version)};
+        ck_assert_msg(peer_settings_of(&hello).is_too_old == cases[i].is_too_old, "%s",
+                      cases[i].version);
+    }
 }
 END_TEST
 
@@ -90,7 +102,6 @@ static struct peer_settings split_store(void)
 {
     struct peer_settings split = usual;
     split.bucket_count = 16;
-    split.knows = split.format = DATA_FORMAT_SPLIT;
     split.log_id = (struct uuid){{1}};
     split.generation = 9;
     split.parent_generation = 8 + 1;
@@ -98,26 +109,21 @@ static struct peer_settings split_store(void)
 }
 
 #define MISSED                                                                                     \
-    ": the one with fewer has missed the start of a split, or is another store. Once its data "    \
-    "isn't needed, empty its directory, and start it as `sierradb cluster add` says on the other " \
-    "one"
+    "has missed the start of a split, or is another store. Once its data isn't needed, empty its " \
+    "directory, and start it as `sierradb cluster add` says on the other one"
+#define FEWER  ": the one with fewer "
+#define SWITCH "is about to switch. If it doesn't, it "
 
-/* The start of a split raises the data format of all nodes that run. */
 START_TEST(a_node_that_has_missed_the_start_of_a_split_must_join_anew)
 {
     const struct peer_settings split = split_store();
     struct peer_settings late = usual;
-    late.knows = split.knows;
     late.log_id = split.log_id;
     late.generation = 8;
-    check_explained(&late, &split, "this node has 4 buckets and node 1 has 16" MISSED);
-    check_explained(&split, &late, "this node has 16 buckets and node 1 has 4" MISSED);
-    late.format = DATA_FORMAT_SPLIT;
-    check_explained(&late, &split,
-                    "this node has 4 buckets and node 1 has 16: the one with fewer is about to "
-                    "switch");
+    check_explained(&late, &split, "this node has 4 buckets and node 1 has 16" FEWER SWITCH MISSED);
+    check_explained(&split, &late, "this node has 16 buckets and node 1 has 4" FEWER SWITCH MISSED);
     late.generation = 7; /* The node has missed two switches. */
-    check_explained(&late, &split, "this node has 4 buckets and node 1 has 16" MISSED);
+    check_explained(&late, &split, "this node has 4 buckets and node 1 has 16" FEWER MISSED);
     late.generation = 10; /* The old buckets were restored after the split. */
     check_explained(&late, &split,
                     "this node and node 1 refuse each other: bucket.count is 4 here and 16 there; "
@@ -130,6 +136,7 @@ int main(void)
     TCase *tcase = tcase_create("peer_settings");
     tcase_add_test(tcase, numbers_that_differ_are_named);
     tcase_add_test(tcase, an_old_program_is_told_what_to_do);
+    tcase_add_test(tcase, releases_are_compared_by_their_numbers);
     tcase_add_test(tcase, a_restored_store_is_another_one);
     tcase_add_test(tcase, a_node_that_has_missed_the_start_of_a_split_must_join_anew);
     return run_case(tcase);

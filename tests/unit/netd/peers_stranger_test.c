@@ -1,13 +1,12 @@
-/* Strangers at a node's cluster port: other secrets and names, garbage, silence, recordings. */
+/* Strangers at a node's cluster port: other secrets and names, garbage, silence, recordings, and
+ * old releases. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/data_format.h"
-#include "netd/peers/session.h"
-#include "netd/peers/tls.h"
+#include "netd/peers/internal.h"
 #include "tests/sim/prng.h"
 #include "tests/unit/netd/peers_support.h"
 #include "tests/unit/run.h"
@@ -318,92 +317,102 @@ START_TEST(what_was_recorded_can_not_be_said_again)
 }
 END_TEST
 
-/* --- Two programs that say they are node 2; the older one knows no TLS --- */
+/* --- Node 2 runs an old release --- */
 
-static struct {
-    struct peer_identity own;
-    struct peer_session session; /* with node 0 */
-    struct peer_tls *tls;        /* that node 0 has made to the new one */
-    struct buf said;             /* by node 0 */
-    int listener, fd;            /* fd -1: node 0 hasn't come yet */
-} twins;
-
-static bool hello_has_come(struct test_cluster *unused)
+static bool has_refusal(struct test_cluster *)
 {
-    uint8_t bytes[4096];
-    struct buf out = {0};
-    (void)unused;
-    if (twins.fd < 0)
-        twins.fd = accept4(twins.listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
-    ssize_t len = twins.fd < 0 ? -1 : recv(twins.fd, bytes, sizeof bytes, 0);
-    if (len > 0)
-        ck_assert_int_eq(peer_tls_take(twins.tls, span_of(bytes, (size_t)len), &twins.said, &out),
-                         PEER_OK);
-    if (out.len > 0)
-        ck_assert_int_eq(send(twins.fd, out.ptr, out.len, 0), (ssize_t)out.len);
-    buf_release(&out);
-    return twins.said.len > 4 && twins.said.len >= 4 + load_u32(twins.said.ptr);
+    struct peer_info info;
+    ck_assert(peers_get_node(cluster.nodes[0].peers, 2, &info));
+    return info.refusal.len > 0;
 }
 
-static void hear_hello(void)
+/* Node 0 says why in its report and once in its log, and goes on with node 1. */
+static void check_refused(const char *version)
 {
-    struct span frame = span_of(twins.said.ptr + 4, load_u32(twins.said.ptr)), body;
-    struct peer_head head;
-    struct peer_hello_result result;
-    struct msg_peer_hello hello;
-    ck_assert_int_eq(peer_session_sender(&twins.own, 3, frame, &head), PEER_OK);
-    ck_assert_int_eq(peer_session_open(&twins.session, &head, true, frame, NULL, &body), PEER_OK);
-    ck_assert_int_eq(peer_session_on_hello(&twins.session, &head, true, body, (struct uuid){{2}},
-                                           &result, &hello),
-                     PEER_OK);
+    char why[128];
+    struct peer_info info;
+    snprintf(why, sizeof why,
+             "this node refuses node 2, which runs %s: from a release before 0.7.0, upgrade all "
+             "nodes at once",
+             version);
+    ck_assert(peers_get_node(cluster.nodes[0].peers, 2, &info));
+    ck_assert(span_equal(info.refusal, span_str(why)) && !info.refuses_us);
+    ck_assert_uint_eq(count_in(&cluster.nodes[0].log_text, why), 1);
+    ck_assert_uint_eq(count_in(&cluster.nodes[0].log_text, "peer.too_old node=2"), 1);
+    ck_assert_uint_eq(cluster.nodes[0].ups[2] + cluster.nodes[2].ups[0], 0);
+    ck_assert(cluster.nodes[0].alive[1]);
 }
 
-static bool is_refused_plain(struct test_cluster *unused)
+START_TEST(an_old_release_is_refused_until_it_is_upgraded)
 {
-    (void)unused;
-    return totals_of(0).refused[PEER_REFUSED_PLAIN] > 0;
+    start_two();
+    test_node_start(&cluster, 2, 12, "");
+    cluster.nodes[2].peers->own.version = span_str("0.6.0");
+    test_run_until(&cluster, several_refused);
+    check_refused("0.6.0");
+    test_node_stop(&cluster.nodes[2]);
+    test_node_start(&cluster, 2, 13, "");
+    cluster.nodes[2].peers->own.version = span_str("0.7.0");
+    test_run_until(&cluster, test_all_alive);
+    ck_assert(!has_refusal(&cluster));
+}
+END_TEST
+
+/* Node 1 stands for a node of 0.7.0, which has a session with both. The other two dial each other
+ * at a port where nobody listens. */
+START_TEST(an_old_release_is_refused_on_a_detour)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t len = sizeof at;
+    const int closed = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    ck_assert_int_eq(bind(closed, (struct sockaddr *)&at, len), 0);
+    ck_assert_int_eq(getsockname(closed, (struct sockaddr *)&at, &len), 0);
+#define PEERS "network: {peers: '127.0.0.1:%u,localhost:%u,127.0.0.1:%u'}"
+    char more[128];
+    snprintf(more, sizeof more, PEERS, ntohs(at.sin_port), cluster.ports[1], cluster.ports[2]);
+    test_node_start(&cluster, 1, 11, "");
+    test_node_start(&cluster, 2, 12, more);
+    test_run_until(&cluster, test_all_alive);
+    cluster.nodes[2].peers->own.version = span_str("0.6.0");
+    snprintf(more, sizeof more, PEERS, cluster.ports[0], cluster.ports[1], ntohs(at.sin_port));
+    test_node_start(&cluster, 0, 10, more);
+    test_run_until(&cluster, several_refused);
+    check_refused("0.6.0");
+    close(closed);
+}
+END_TEST
+
+/* Says a hello of node 2 without TLS: a frame without PEER_TLS, and 32 bytes of MAC behind it. */
+static void say_in_the_clear(const char *cluster_name, const char *version)
+{
+    uint8_t bytes[4 + PEER_HELLO_BYTES_MAX] = {0};
+    const struct peer_identity own = {.cluster_id = uuid_of_cluster(span_str(cluster_name)),
+                                      .node = 2,
+                                      .boot = 12,
+                                      .version = span_str(version)};
+    struct peer_session session;
+    peer_session_init(&session, &own, 0, (struct uuid){{1}});
+    const size_t len = peer_session_seal_hello(&session, bytes + 4) + 32;
+    store_u32(bytes, (uint32_t)len);
+    store_u16(bytes + 4 + 6, PEER_HELLO);
+    play(span_of(bytes, 4 + len));
 }
 
-/* What node 0 has told the new one, the older one repeats without TLS: a true hello. */
-START_TEST(who_is_reached_by_tls_is_not_believed_without)
+START_TEST(the_first_release_is_known_by_its_hello_in_the_clear)
 {
-    test_node_start(&cluster, 0, 10, "");
-    struct sockaddr_in at = {.sin_family = AF_INET,
-                             .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
-                             .sin_port = htons((uint16_t)cluster.ports[2])};
-    twins.listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    ck_assert_int_eq(bind(twins.listener, (struct sockaddr *)&at, sizeof at), 0);
-    ck_assert_int_eq(listen(twins.listener, 5), 0);
-    twins.fd = -1;
-    twins.own =
-        (struct peer_identity){.cluster_id = uuid_of_cluster(span_str("sierradb")),
-                               .secret = span_str("the secret of the test"),
-                               .node = 2,
-                               .boot = 12,
-                               .settings = peer_settings_own(&cluster.nodes[0].config, false, 1)};
-    struct peer_tls_keys *keys = peer_tls_keys_new(twins.own.secret, span_str(""),
-                                                   span_str("sierradb"), 2, PEER_KEY_BYTES_MAX);
-    struct peer_key *key = peer_hello_key_new(&twins.own);
-    peer_session_init(&twins.session, &twins.own, key, 0, (struct uuid){{1}});
-    twins.tls = peer_tls_listen(keys);
-    test_run_until(&cluster, hello_has_come);
-    hear_hello();
-    uint8_t frame[4 + PEER_HELLO_BYTES_MAX];
-    twins.own.settings.knows = DATA_FORMAT_FIRST;
-    size_t len = peer_session_seal_hello(&twins.session, false, frame + 4);
-    store_u32(frame, (uint32_t)len);
-    int fd = test_connect(&cluster, 0);
-    ck_assert_int_eq(send(fd, frame, 4 + len, 0), (ssize_t)(4 + len));
-    test_run_until(&cluster, is_refused_plain);
-    ck_assert(!cluster.nodes[0].alive[2]);
-    close(fd);
-    close(twins.fd);
-    close(twins.listener);
-    peer_session_release(&twins.session);
-    peer_key_free(key);
-    peer_tls_free(twins.tls);
-    peer_tls_keys_free(keys);
-    buf_release(&twins.said);
+    start_two();
+    say_in_the_clear("another", "0.1.0");
+    say_in_the_clear("sierradb", "0.7.0"); /* which tries that after a connection was closed */
+    ck_assert_uint_eq(totals_of(0).refused[PEER_REFUSED_TLS], 2);
+    ck_assert(!has_refusal(&cluster));
+    say_in_the_clear("sierradb", "0.1.0");
+    say_in_the_clear("sierradb", "0.1.0");
+    check_refused("0.1.0");
+    /* The hello proves nothing, so it can't speak against a node that is there. */
+    test_node_start(&cluster, 2, 12, "");
+    test_run_until(&cluster, test_all_alive);
+    say_in_the_clear("sierradb", "0.1.0");
+    ck_assert(!has_refusal(&cluster) && cluster.nodes[0].downs[2] == 0);
 }
 END_TEST
 
@@ -417,6 +426,8 @@ int main(void)
     tcase_add_test(tcase, noise_at_the_door_is_no_harm);
     tcase_add_test(tcase, the_silent_have_to_go);
     tcase_add_test(tcase, what_was_recorded_can_not_be_said_again);
-    tcase_add_test(tcase, who_is_reached_by_tls_is_not_believed_without);
+    tcase_add_test(tcase, an_old_release_is_refused_until_it_is_upgraded);
+    tcase_add_test(tcase, an_old_release_is_refused_on_a_detour);
+    tcase_add_test(tcase, the_first_release_is_known_by_its_hello_in_the_clear);
     return run_case(tcase);
 }
