@@ -15,4 +15,4 @@ jobs:
     uses: ./.github/workflows/jobs.yml
     with:
       jobs: >-
-        ["cluster", "crash", "wire", "clients", "libraries", "adapter", "simulation", "units"]
+        ["cluster", "crash", "libraries", "adapter", "simulation", "collisions", "wire", "clients", "units"]

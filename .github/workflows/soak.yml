@@ -15,5 +15,6 @@ jobs:
     with:
       mode: --soak
       jobs: >-
-        ["cluster", "crash", "simulation", "endurance", "losses", "collisions", "threads", "sanitizers", "sanitizers2",
-        "plants", "models", "mutations", "fuzzers", "analysis", "platforms", "containers"]
+        ["cluster", "crash", "libraries", "adapter", "simulation", "collisions", "endurance", "upgrades", "losses",
+        "threads", "sanitizers", "sanitizers2", "plants", "models", "mutations", "fuzzers", "analysis", "platforms",
+        "containers"]

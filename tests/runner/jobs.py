@@ -1,13 +1,16 @@
 """Lists the steps of `tests/run --full` and `--soak`, grouped into jobs that can pass and be repeated by themselves.
 
-FULL decides a release, so its seeds are fixed, and it should end within two hours. SOAK explores: it runs nightly with
-new seeds, and has all that is too slow for FULL. A job is a function in JOBS. It should take at most
-JOB_MINUTES_MAX (main.py) on 2 CPUs, with its builds. The workflows in .github list the jobs, too.
+FULL decides a release, so its seeds are fixed, and it should end within 90 minutes. SOAK explores: it runs nightly with
+new seeds, and has all that is too slow for FULL. A job is a function in JOBS. One that runs in both modes is told
+which, and does more in SOAK. A job should take at most JOB_MINUTES_MAX (main.py) on 2 CPUs, with its builds. The
+workflows in .github list the jobs, too.
 
 A step is one command, and `on(BUILD, ...)` makes one that uses that build's programs. Its kind says what its tests are
 counted as, where CHECK counts none. Its `load` is how many CPUs it keeps busy: BACKGROUND gets what others leave, and
 WAITING half of one. `selection` names its tests, which a rerun may replace. With `goal_factor=1`, a test fails if it
 misses a time goal. Plants are deliberate bugs, which the tests must find."""
+
+import random
 
 from . import steps
 from .step import RELEASE, SANITIZERS, Load, Step
@@ -20,33 +23,45 @@ SEED_AND_PORT = SEED + " --port {port}"
 # These steps start before the others, in this order. They or those that need them would otherwise end the run alone.
 FIRST = ["install", "build", "libraries-node", "adapter-node", "wire", "libraries-cluster", "adapter-cluster",
          "cluster-1", "cluster-2", "upgrade", "libraries-together"]
+# FULL runs one scenario of each kind of fault and each feature, and SOAK all.
+SCENARIOS_OF_FULL = """
+    mixture-a mdns answers bucketd-killed netd-killed node-killed all-killed node-paused acked-then-killed power
+    power-lie rolling-restart no-quorum isolated cut-link hung-disk disk-full wiped two-wiped old-copy flipped-byte
+    first-segment-lost scrubbed clock-jumps backups archive-cluster-kills archive-lost bank-faults deciders-faults
+    order-faults fresh-reads groups-killed erased grow-kills grow-replaced even-growth zones-rolling split-three
+    split-kills""".split()
+# On three nodes, FULL runs only the libraries' tests that depend on which node gets a request. Tests of faults start
+# clusters of their own, so the steps for one node have them.
+ROUTING = "test_library.py or connections or doubts or neighbours or repeats or test_recorders"
+TWO_WORKERS = "-n 2 --dist loadfile"
 TSAN_PROGRAMS = ["link", "shelf", "senders", "threads_test"]
 
 
-def every(seed: int = FIXED_SEED) -> list[Step]:
+def every(is_soak: bool = False) -> list[Step]:
     """Returns the steps of all jobs. A job also runs the steps that its own need."""
+    seed = random.SystemRandom().randrange(1, 2**30) if is_soak else FIXED_SEED
     found = [
         *steps.preparations(SANITIZERS, RELEASE, sections="test test-full cluster clients"),
         Step("install-web", CHECK, "tests/web/run --install", needs=("install",), load=WAITING),
         Step("install-s3", CHECK, "tests/install --s3", load=WAITING),
     ]
     for name, job in JOBS.items():
-        for step in job():
+        for step in job(is_soak) if name in BOTH else job():
             step.job, step.command = name, step.command.replace("{seed}", str(seed))
             found.append(step)
     return sorted(found, key=lambda step: [*map(step.is_named, FIRST), True].index(True))
 
 
-def cluster() -> list[Step]:
+def cluster(is_soak: bool) -> list[Step]:
     run = f"tests/cluster/run {SEED_AND_PORT}"
     # The goals of these scenarios are a throughput, or compare the latency of two periods. Other steps would blur both.
     alone = ["catch-up", "grow", "subscribers"]
     # These count elections and copies while large events fill the links. Waiting for a CPU can cause both.
-    alone += ["large-event", "large-transaction", "large-transaction-once"]
+    alone += ["large-transaction", *(["large-event", "large-transaction-once"] if is_soak else [])]
     others = " ".join(f"--without {name}" for name in alone)
     return [
-        *(on(RELEASE, f"cluster-{part}", SCENARIOS, f"{run} {others} --shard {part}/2", selection=[])
-          for part in (1, 2)),
+        *(on(RELEASE, f"cluster-{part}", SCENARIOS, f"{run} {others} --shard {part}/2",
+             selection=[] if is_soak else SCENARIOS_OF_FULL) for part in (1, 2)),
         on(RELEASE, "cluster-alone", SCENARIOS, run, selection=alone, load=Load.ALONE),
     ]
 
@@ -66,16 +81,17 @@ def endurance() -> list[Step]:
     ]
 
 
-def crash() -> list[Step]:
+def crash(is_soak: bool) -> list[Step]:
+    faults = 200 if is_soak else 100
     return [
         # In a fresh clone, these steps first build the last release.
         *(on(RELEASE, name, SCENARIOS, f"tests/upgrade/run {SEED} --shard {part}/2")
           for part, name in enumerate(("upgrade", "upgrade-2"), 1)),
-        on(RELEASE, "crash-kills", SCENARIOS, f"tests/crash/run --cycles 200 {SEED}"),
+        on(RELEASE, "crash-kills", SCENARIOS, f"tests/crash/run --cycles {faults} {SEED}"),
         on(RELEASE, "crash-restart", SCENARIOS, "tests/crash/restart"),
         on(RELEASE, "crash-netds", SCENARIOS, "tests/crash/netds restart"),
-        on(RELEASE, "crash-erasing", SCENARIOS, f"tests/crash/erasing --kills 200 {SEED}", load=WAITING),
-        on(RELEASE, "crash-order", SCENARIOS, f"tests/crash/order --faults 200 {SEED_AND_PORT}", load=WAITING),
+        on(RELEASE, "crash-erasing", SCENARIOS, f"tests/crash/erasing --kills {faults} {SEED}", load=WAITING),
+        on(RELEASE, "crash-order", SCENARIOS, f"tests/crash/order --faults {faults} {SEED_AND_PORT}", load=WAITING),
         on(RELEASE, "crash-syscalls", SCENARIOS, "tests/crash/syscalls", load=WAITING),
         on(RELEASE, "crash-supervisor", SCENARIOS, f"tests/crash/supervisor {SEED}", load=WAITING),
         on(RELEASE, "crash-disk-full", SCENARIOS, f"tests/crash/disk_full {SEED}", load=WAITING),
@@ -85,20 +101,26 @@ def crash() -> list[Step]:
     ]
 
 
+def upgrades() -> list[Step]:
+    return [on(RELEASE, f"upgrades-{part}", SCENARIOS,
+               f"tests/upgrade/run --thorough first-starts lives {SEED} --shard {part}/4", load=WAITING)
+            for part in (1, 2, 3, 4)]
+
+
 def losses() -> list[Step]:
     return [on(RELEASE, "losses", SCENARIOS, f"tests/losses/run {SEED_AND_PORT}", load=Load.WORKERS)]
 
 
-def collisions() -> list[Step]:
+def collisions(is_soak: bool) -> list[Step]:
     """The suites run on programs whose hashes of names have two bits, or none."""
-    run, options = "tests/collisions/run", f"--verbose {SEED}"
+    run, options = "tests/collisions/run", f"--verbose {SEED} --seeds {50 if is_soak else 10}"
     return [
-        on(RELEASE, "collisions-promises", SEEDS, f"{run} promises {SEED_AND_PORT} --seconds 300 --nodes 3",
-           load=WAITING),
-        on(RELEASE, "collisions-sim", SEEDS, f"{run} sim {options} --seeds 100", load=BACKGROUND),
-        on(RELEASE, "collisions-nodes", SEEDS, f"{run} sim --nodes {options} --seeds 50", load=BACKGROUND),
-        on(RELEASE, "collisions-workers", SEEDS, f"{run} sim --workers {options} --seeds 50", load=BACKGROUND),
-        on(RELEASE, "collisions-all", SEEDS, f"{run} --bits 0 sim {options} --seeds 50", load=BACKGROUND),
+        on(RELEASE, "collisions-promises", SEEDS,
+           f"{run} promises {SEED_AND_PORT} --seconds {300 if is_soak else 30} --nodes 3", load=WAITING),
+        on(RELEASE, "collisions-sim", SEEDS, f"{run} sim {options}", load=BACKGROUND),
+        on(RELEASE, "collisions-nodes", SEEDS, f"{run} sim --nodes {options}", load=BACKGROUND),
+        on(RELEASE, "collisions-workers", SEEDS, f"{run} sim --workers {options}", load=BACKGROUND),
+        on(RELEASE, "collisions-all", SEEDS, f"{run} --bits 0 sim {options}", load=BACKGROUND),
     ]
 
 
@@ -144,22 +166,27 @@ def sanitizers2() -> list[Step]:
                        needs=("build-release", "install-s3"))]
 
 
-def libraries() -> list[Step]:
+def on_three_nodes(is_soak: bool) -> str:
+    chosen = "not _faults and not test_install" + ("" if is_soak else f" and ({ROUTING})")
+    return f"--nodes 3 -k '{chosen}'"
+
+
+def libraries(is_soak: bool) -> list[Step]:
     return [
         *steps.library_builds(RELEASE),
-        steps.library_tests(RELEASE, "libraries-node", "conformance -m 'not alone'", load=WAITING),
+        steps.library_tests(RELEASE, "libraries-node", f"conformance -m 'not alone' {TWO_WORKERS}", ports=200),
         steps.library_tests(RELEASE, "libraries-alone", "conformance -m alone", load=Load.ALONE),
-        steps.library_tests(RELEASE, "libraries-cluster", "conformance --nodes 3 -k 'not _faults'", load=WAITING),
+        steps.library_tests(RELEASE, "libraries-cluster", f"conformance {on_three_nodes(is_soak)}", load=WAITING),
         steps.library_tests(RELEASE, "libraries-together", "tests/libraries --ignore tests/libraries/conformance"),
         steps.web_lint(),
     ]
 
 
-def adapter() -> list[Step]:
+def adapter(is_soak: bool) -> list[Step]:
     return [
-        steps.adapter("adapter-node", RELEASE, "-m 'not alone'", load=WAITING),
+        steps.adapter("adapter-node", RELEASE, f"-m 'not alone' {TWO_WORKERS}", ports=200),
         steps.adapter("adapter-alone", RELEASE, "-m alone", load=Load.ALONE),
-        steps.adapter("adapter-cluster", RELEASE, "--nodes 3 -k 'not _faults and not test_install'", load=WAITING),
+        steps.adapter("adapter-cluster", RELEASE, on_three_nodes(is_soak), load=WAITING),
         Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), load=BACKGROUND),
     ]
 
@@ -172,19 +199,19 @@ def plants() -> list[Step]:
     ]
 
 
-def simulation() -> list[Step]:
-    run = f"tests/sim/run --verbose {SEED}"
+def simulation(is_soak: bool) -> list[Step]:
+    run, seeds = f"tests/sim/run --verbose {SEED}", 500 if is_soak else 120
     return [
-        on(RELEASE, "sim", SEEDS, f"{run} --seeds 500 --corpus", load=BACKGROUND),
-        on(RELEASE, "sim-nodes", SEEDS, f"{run} --nodes --seeds 500", load=BACKGROUND),
-        on(RELEASE, "sim-workers", SEEDS, f"{run} --workers --seeds 500", load=BACKGROUND),
-        on(RELEASE, "sim-split", SEEDS, f"{run} --nodes --with split --seeds 200", load=BACKGROUND),
-        on(RELEASE, "sim-starts", SEEDS, f"{run} --nodes --with empty-start --seeds 100", load=BACKGROUND),
+        on(RELEASE, "sim", SEEDS, f"{run} --seeds {seeds} --corpus", load=BACKGROUND),
+        on(RELEASE, "sim-nodes", SEEDS, f"{run} --nodes --seeds {seeds}", load=BACKGROUND),
+        on(RELEASE, "sim-workers", SEEDS, f"{run} --workers --seeds {seeds}", load=BACKGROUND),
+        on(RELEASE, "sim-split", SEEDS, f"{run} --nodes --with split --seeds {seeds // 3}", load=BACKGROUND),
+        on(RELEASE, "sim-starts", SEEDS, f"{run} --nodes --with empty-start --seeds {seeds // 5}", load=BACKGROUND),
         # A replica without a quorum serves a stream with a hash tag.
         on(RELEASE, "sim-stale", SEEDS, "tests/sim/run --verbose --nodes --with empty-start --seed 253292090 --seeds 1",
            load=BACKGROUND),
-        on(RELEASE, "sim-archive", SEEDS, f"{run} --archive --seeds 1000", load=BACKGROUND),
-        on(RELEASE, "sim-determinism", SEEDS, f"{run} --seeds 50 --check-determinism", load=BACKGROUND),
+        on(RELEASE, "sim-archive", SEEDS, f"{run} --archive --seeds {2 * seeds}", load=BACKGROUND),
+        on(RELEASE, "sim-determinism", SEEDS, f"{run} --seeds {seeds // 10} --check-determinism", load=BACKGROUND),
         on(RELEASE, "sim-nodes-determinism", SEEDS, f"{run} --nodes --seeds 10 --check-determinism", load=BACKGROUND),
         on(RELEASE, "sim-scale", CHECK, "tests/sim/scale --nodes 10 --seconds 5 --rate 500 --kills 5 --power-cuts 2",
            load=BACKGROUND),
@@ -269,9 +296,9 @@ def tsan(programs: list[str]) -> list[Step]:
                           needs=(build.name,)) for program in programs)]
 
 
-JOBS = {job.__name__: job for job in (cluster, endurance, crash, losses, collisions, wire, clients, threads,
+JOBS = {job.__name__: job for job in (cluster, endurance, crash, upgrades, losses, collisions, wire, clients, threads,
                                       sanitizers, sanitizers2, libraries, adapter, plants, simulation, models,
                                       protocols, mutations, units, fuzzers, analysis, platforms, containers)}
-FULL = ["cluster", "crash", "wire", "clients", "libraries", "adapter", "simulation", "units"]
-# The jobs of FULL that draw their faults from the seed run in SOAK, too.
-SOAK = ["cluster", "crash", "simulation", *(name for name in JOBS if name not in (*FULL, "protocols"))]
+BOTH = ["cluster", "crash", "libraries", "adapter", "simulation", "collisions"]
+FULL = [*BOTH, "wire", "clients", "units"]
+SOAK = [*BOTH, *(name for name in JOBS if name not in (*FULL, "protocols"))]

@@ -2,7 +2,6 @@
 
 import argparse
 import os
-import random
 import shlex
 import signal
 import sys
@@ -81,8 +80,7 @@ def main() -> int:
     options = parser().parse_args()
     options.soak |= bool(options.job) and not options.full and set(options.job).isdisjoint(jobs.FULL)
     options.full |= bool(options.job) or options.soak  # both modes judge their steps alike
-    seed = random.SystemRandom().randrange(1, 2**30) if options.soak else jobs.FIXED_SEED
-    every = steps.goals() if options.goals else jobs.every(seed) if options.full else \
+    every = steps.goals() if options.goals else jobs.every(options.soak) if options.full else \
         steps.libraries() if options.libraries else steps.short()
     port = PORT_FIRST
     for step in every:
