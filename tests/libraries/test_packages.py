@@ -27,8 +27,8 @@ from support.timing import RUN_DEADLINE_S
 PROGRAMS = Path(build_dir(), "supervisor")
 REFERENCE = "docs/reference/libraries.md"
 GUIDES = [guide for guide in guides() if any(one.is_tab for one in guide.snippets())]
-TSC = "npx tsc --strict --module node16 --target es2022 "
-PNPM = "pnpm@12.31.0"
+TSC = "npx tsc --strict --module nodenext --target es2022 "
+PNPM = "pnpm@12.32.0"
 CLASSPATH = "mvn -B -q compile org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
 JAVA = "java -cp 'target/classes:target/dependency/*' "
 POM = """<project><modelVersion>4.0.0</modelVersion>{parent}
@@ -178,8 +178,8 @@ def test_typescript_from_its_source(url, tmp_path, source):
         f"npm install {origin}/clients/typescript\n"
     example = printed("clients/typescript/README.md", "ts")
     write(project / "shop.mts", example.body.replace("redis://localhost:9090", url))
-    compiler = ROOT + "/clients/typescript/node_modules"
-    said = run(f"npm init -y\n{install}{compiler}/.bin/tsc --noCheck --module node16 shop.mts; node shop.mjs", project)
+    compiler = ROOT + "/clients/typescript/node_modules/.bin/tsc"
+    said = run(f"npm init -y\n{install}{compiler} --noCheck --module nodenext shop.mts; node shop.mjs", project)
     assert said.endswith(example.output)
 
 

@@ -1,6 +1,6 @@
 // Opens one connection to a node, logs in, and sends commands within time limits.
 //
-// A wait ends at the time `until`, at an abort, or after too long in which no byte has arrived or left. Errors become a
+// A wait ends at the time `until`, at an abort, or after too long in which no byte has arrived. Errors become a
 // Failure, whose `wasSent` is false until the greeting is complete: the session then knows that the request has had no
 // effect. A connection either serves one caller at a time through `send`, or belongs to a lane, which pipelines the
 // commands of many callers through `share`.
@@ -10,19 +10,17 @@
 
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { connect, isIP, type LookupFunction, type Socket } from "node:net";
+import { connect, isIP, type LookupFunction } from "node:net";
 import { type ConnectionOptions, connect as connectTls, type TLSSocket } from "node:tls";
 import type { Endpoint } from "./endpoint.js";
 import type { Command } from "./resp.js";
-import { queuedBytesOf } from "./send-queue.js";
 import { alarm, quietFor } from "./waiting.js";
 import { ReplyError, Wire } from "./wire.js";
 
-export const VERSION = "0.2.0";
-// A request of this size is an upload, whose progress is watched. Proxies have buffers that hide some of it, so an
-// upload also gets the time that a slow link would need.
-const UPLOAD_BYTES_MIN = 16 << 10;
-const UPLOAD_BYTES_PER_MS = 1000;
+export const VERSION = "0.3.0";
+// The kernel and proxies buffer megabytes, which hides an upload's progress. So a request also gets the time that a
+// slow link needs for its size.
+const UPLOAD_BYTES_PER_MS = 250;
 const FULL_NODE = /^ERR max number of clients/;
 const KEEP_ALIVE_MS = 30_000;
 
@@ -99,7 +97,7 @@ export class Connection {
     wire.flush();
     const bytes = socket.bytesWritten - written;
     const silenceMs = this.#endpoint.socketTimeoutMs + bytes / UPLOAD_BYTES_PER_MS;
-    return this.#bounded(replies, until, silenceMs, signal, bytes >= UPLOAD_BYTES_MIN ? socket : undefined);
+    return this.#bounded(replies, until, silenceMs, signal);
   }
 
   /**
@@ -134,29 +132,27 @@ export class Connection {
     }
   }
 
-  /** Awaits `work` until the time `until`, or until no byte has arrived, or left for an upload, in `silenceMs`. */
-  #bounded<T>(work: Promise<T>, until: number, silenceMs: number, signal?: AbortSignal, upload?: Socket): Promise<T> {
-    const progress = () => this.bytesRead - (upload ? queuedBytesOf(upload) : 0);
-    const silence = quietFor(silenceMs, progress, this.bytesRead);
-    const end = () => Math.min(until, silence());
-    return new Promise((resolve, reject) => {
-      const giveUp = () => {
+  /** Awaits `work` until the time `until`, or until no byte has arrived in `silenceMs`. */
+  #bounded<T>(work: Promise<T>, until: number, silenceMs: number, signal?: AbortSignal): Promise<T> {
+    const silence = quietFor(silenceMs, () => this.bytesRead);
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
+    const giveUp = () => {
+      cancel();
+      reject(this.failureOf(new Error("no reply in time")));
+    };
+    const cancel = alarm(() => Math.min(until, silence()), signal, giveUp);
+    this.#giveUp = giveUp;
+    work.then(
+      (result) => {
         cancel();
-        reject(this.failureOf(new Error("no reply in time")));
-      };
-      const cancel = alarm(end, signal, giveUp);
-      this.#giveUp = giveUp;
-      work.then(
-        (result) => {
-          cancel();
-          resolve(result);
-        },
-        (error) => {
-          cancel();
-          reject(error instanceof Failure ? error : this.failureOf(error));
-        },
-      );
-    });
+        resolve(result);
+      },
+      (error) => {
+        cancel();
+        reject(error instanceof Failure ? error : this.failureOf(error));
+      },
+    );
+    return promise;
   }
 
   /**

@@ -4,6 +4,7 @@
 // configuration keys into the server's environment variables.
 
 import { randomUUID } from "node:crypto";
+import { createRequire } from "node:module";
 import { awaitStart, type NodeOptions, type TemporaryNode, variablesOf } from "./temporary-node.js";
 
 export interface ContainerOptions extends Omit<NodeOptions, "program"> {
@@ -27,6 +28,7 @@ export async function containerNode({
   settings,
   signal,
 }: ContainerOptions = {}): Promise<TemporaryNode> {
+  const require = createRequire(import.meta.url);
   const { GenericContainer } = require("testcontainers") as { GenericContainer: new (image: string) => Container };
   const password = `${settings?.["network.password"] ?? randomUUID()}`;
   const variables = variablesOf({ "http.address": "0.0.0.0:9290", ...settings, "network.password": password });

@@ -48,13 +48,13 @@ export interface Snapshots<S> {
   load?: (json: Json) => S;
 }
 
-/** A snapshot's metadata: what it was made of. The snapshots of 0.5.0 have no position. */
+/** A snapshot's metadata: what it was made of. */
 type Origin = {
   schema_version: number | string;
   first?: number;
   version: number;
   event_id: string;
-  position?: string;
+  position: string;
   token: string;
   fold?: string;
 };
@@ -177,7 +177,7 @@ export class SnapshotCache<S> {
     const read = await readFrom(version);
     const [last] = read.events;
     if (!last || last.id !== origin.event_id || read.state.first !== origin.first) return undefined;
-    if ("position" in origin && origin.position !== `${last.position}`) return undefined;
+    if (origin.position !== `${last.position}`) return undefined;
     await commit(this.loader.session, { guards: [guards.intact(this.stream, token)] }, this.#limits());
     return { ...read, events: read.events.slice(1) };
   }
@@ -191,9 +191,8 @@ export class SnapshotCache<S> {
   }
 
   /**
-   * Tells whether another fold has stored this snapshot. One from another language or an older library is judged only
-   * by its shape: an object needs all keys of the initial state, and an array or an object must not stand for another
-   * kind of value.
+   * Tells whether another fold has stored this snapshot. One from another language is judged only by its shape: an
+   * object needs all keys of the initial state, and an array or an object must not stand for another kind of value.
    */
   #isOfOtherFold(stated: unknown, payload: Buffer): boolean {
     const own = this.#identity();

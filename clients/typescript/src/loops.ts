@@ -21,18 +21,18 @@ export class Loop {
   /** Is aborted when a shutdown returns. The loop then sends nothing more, so that the process can exit. */
   readonly abandon = new AbortController();
   readonly ended: Promise<void>;
-  end = () => {};
+  readonly end: () => void;
 
   constructor(running: Set<Loop>, signals: (AbortSignal | undefined)[]) {
     const cancels = signals.map((signal) => onAbort(signal, () => this.stop.abort()));
+    const { promise, resolve } = Promise.withResolvers<void>();
     running.add(this);
-    this.ended = new Promise((resolve) => {
-      this.end = () => {
-        for (const cancel of cancels) cancel();
-        running.delete(this);
-        resolve();
-      };
-    });
+    this.ended = promise;
+    this.end = () => {
+      for (const cancel of cancels) cancel();
+      running.delete(this);
+      resolve();
+    };
   }
 }
 

@@ -147,8 +147,8 @@ export class ModelRunner {
     const isNew = row.checkpoint === NEW;
     const batch = isNew ? this.#setUp() : await this.#fetch(row);
     if (isNew || positionOf(batch.to) > positionOf(row.checkpoint)) {
-      let conclude = () => {};
-      await this.#apply(driver, row, batch, new Promise((resolve) => (conclude = resolve))).finally(conclude);
+      const concluded = Promise.withResolvers<void>();
+      await this.#apply(driver, row, batch, concluded.promise).finally(concluded.resolve);
     } else this.#pauseMs = PAUSE_MS_MIN;
   }
 

@@ -17,7 +17,7 @@ export class Tears {
   /** Rolls back the instance's transaction, while it has one. */
   #overtaking?: AbortController;
   /** The tear that is yet to be written. */
-  #due?: { settled: Promise<void>; settle(): void };
+  #due?: PromiseWithResolvers<void>;
   #hasEnded = false;
 
   constructor(private readonly model: Model) {}
@@ -43,7 +43,7 @@ export class Tears {
     const watch: Watch = {
       overtaken: this.#overtaking.signal,
       onTear: (error) => this.#tear(error),
-      recorded: () => Promise.resolve(concluded).then(() => this.#due?.settled),
+      recorded: () => Promise.resolve(concluded).then(() => this.#due?.promise),
     };
     const rollback = await driver.transact(steps, { ...signals, watch }).finally(() => {
       this.#overtaking = undefined;
@@ -59,7 +59,7 @@ export class Tears {
     if (!due) return;
     await driver.execute(this.model.table.on(driver).tear());
     if (this.#due === due) this.#due = undefined;
-    due.settle();
+    due.resolve();
   }
 
   /** From the instance's end on, each tear gets one attempt. */
@@ -71,8 +71,7 @@ export class Tears {
   #tear(error: Error): void {
     if (this.#due) return;
     const { session, table } = this.model;
-    let settle = () => {};
-    this.#due = { settled: new Promise((resolve) => (settle = resolve)), settle };
+    this.#due = Promise.withResolvers();
     if (this.#overtaking) this.#overtaking.abort(new RowChangedError("the model is torn"));
     else void this.#attempt();
     session.logger.error(
@@ -89,7 +88,7 @@ export class Tears {
       await (this.#idle ? this.write(this.#idle) : database.use(undefined, (driver) => this.write(driver)));
     } catch (error) {
       if (!isLast) return;
-      this.#due?.settle();
+      this.#due?.resolve();
       this.#due = undefined;
       session.logger.error(`the read model ${table.name} is torn, but its status can't show that: call reset`, error);
     }

@@ -43,8 +43,6 @@ const PERHAPS_DONE = ["TIMEOUT", "WRITEERR", "CONNECTION"];
 const TEMPORARY = [...NOT_DONE, ...PERHAPS_DONE];
 // An earlier copy of the request must have got these errors too, so they end any doubt.
 const FINAL = ["INVALIDARG", "MAXSIZE", "EXISTS"];
-// Matches how a server before 0.5.0 refuses this library's commands. Only a write in doubt is then sent again.
-const OLDER_SERVER = /^(unknown command|unexpected string '(STATE|AFTER|stream_name)'|syntax error$)/;
 
 export interface Limits extends CallOptions {
   /** Also ends a try that is under way. Without it, the timeout only ends the retries. */
@@ -59,7 +57,7 @@ export interface RequestOptions extends Limits {
   traffic?: Traffic;
   /** The request takes none of `maxConnections`, because it blocks or renews a lease. */
   isUnpooled?: boolean;
-  /** The application has written the commands, so an unknown one is no sign of an older server. */
+  /** The application has written the commands, so they may be several writes. */
   isRaw?: boolean;
   /** Ends the retries, but no try that is under way. */
   stop?: AbortSignal;
@@ -169,12 +167,8 @@ export class Session {
       misses ??= new Misses();
       misses.add(node, result);
       const rejection = misses.finalRejection(this.#router.listed);
-      let refusal = rejection ? refusalOf(rejection[1], rejection[0]) : refusalOf(result, node);
-      let isTemporary = TEMPORARY.includes(refusal.code) || (refusal.code === "TLS" && !rejection);
-      if (!options.isRaw && OLDER_SERVER.test(refusal.text)) {
-        refusal = new RefusedError("UPGRADE", `this needs SierraDB 0.5.0 on all nodes: ${refusal.text}`, node.address);
-        isTemporary = isInDoubt;
-      }
+      const refusal = rejection ? refusalOf(rejection[1], rejection[0]) : refusalOf(result, node);
+      const isTemporary = TEMPORARY.includes(refusal.code) || (refusal.code === "TLS" && !rejection);
       if (!isTemporary && (!isInDoubt || FINAL.includes(refusal.code))) throw refusal;
       if (!signal?.aborted) this.#router.onFailure(node);
       if (isTemporary && cutoffs === this.#cutoffs) {

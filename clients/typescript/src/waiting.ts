@@ -38,8 +38,8 @@ export function alarm(until: () => number, signal: AbortSignal | undefined, expi
  * Returns an `until` for `alarm`, which comes once `progress` has stayed the same for `ms`. It counts its looks at the
  * progress, not the time between them. So a stall of the event loop, in which nothing can progress, counts as one look.
  */
-export function quietFor(ms: number, progress: () => number, seen = progress()): () => number {
-  let [last, looks, lookAt] = [seen, 0, now() + ms / QUIET_LOOKS];
+export function quietFor(ms: number, progress: () => number): () => number {
+  let [last, looks, lookAt] = [progress(), 0, now() + ms / QUIET_LOOKS];
   return () => {
     if (now() < lookAt) return lookAt;
     const current = progress();

@@ -87,9 +87,8 @@ class Worker {
     this.consumer.onLease = (leaseMs) => this.#onLease(leaseMs);
     const stopListening = onAbort(signal, () => this.#start(this.#giveBack(this.#backlog.takeWaiting())));
     for (let goesOn = true; goesOn && !signal.aborted;) {
-      const changed = new Promise<void>((resolve) => {
-        this.#wake = resolve;
-      });
+      const { promise: changed, resolve } = Promise.withResolvers<void>();
+      this.#wake = resolve;
       if (this.#backlog.running.size >= this.options.concurrency) await changed;
       else goesOn = await this.#fetch(changed).catch((error) => this.#waitOut(error));
     }

@@ -60,8 +60,8 @@ function define(db: sierradb.Client, [handle, name, [kind, address]]: Json, opti
 }
 
 async function connect(kind: string, address: string): Promise<Sql> {
-  if (kind === "sqlite") return new (require("libsql") as typeof import("libsql"))(address, { timeout: 5000 });
-  const client = new (require("pg") as typeof import("pg")).Client(address);
+  if (kind === "sqlite") return new (await import("libsql")).default(address, { timeout: 5000 });
+  const client = new (await import("pg")).Client(address);
   // The server may end the session in the packet that opens it, before the library has the client and can listen.
   const ignore = () => {};
   await client.on("error", ignore).connect();

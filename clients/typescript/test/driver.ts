@@ -6,10 +6,12 @@
 // read, and what to return or throw. Values that JSON lacks are objects with a `$` tag. The suite uses Python's names
 // and seconds, which are converted here.
 
+import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 import { inspect } from "node:util";
-import { SpanKind } from "@opentelemetry/api";
-import type { InMemorySpanExporter } from "@opentelemetry/sdk-trace-node";
+import { context, SpanKind } from "@opentelemetry/api";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import type { InMemorySpanExporter } from "@opentelemetry/sdk-trace";
 import * as sierradb from "../src/index.js";
 import { tracingHooks } from "../src/opentelemetry.js";
 import { runModel } from "./driver-models.js";
@@ -19,6 +21,8 @@ import { codecOf, Payments } from "./payments.js";
 
 // biome-ignore lint/suspicious/noExplicitAny: the suite's lines are untyped JSON
 type Json = any;
+
+const require = createRequire(import.meta.url);
 
 const ERRORS = [
   ["conflict", sierradb.ConflictError],
@@ -155,10 +159,10 @@ async function fold(view: sierradb.View, [source, every, schema, isReversed]: Js
 function connect(name: number, urls: string[], { release, tracing, ...options }: Json) {
   if (release !== undefined) options.codec = codecOf(release);
   if (tracing) {
-    const sdk = require("@opentelemetry/sdk-trace-node") as typeof import("@opentelemetry/sdk-trace-node");
+    const sdk = require("@opentelemetry/sdk-trace") as typeof import("@opentelemetry/sdk-trace");
     const exporter = new sdk.InMemorySpanExporter();
-    const provider = new sdk.NodeTracerProvider({ spanProcessors: [new sdk.SimpleSpanProcessor(exporter)] });
-    provider.register();
+    const provider = new sdk.TracerProvider({ spanProcessors: [new sdk.SimpleSpanProcessor({ exporter })] });
+    context.setGlobalContextManager(new AsyncLocalStorageContextManager());
     exporters.set(name, exporter);
     options.hooks = tracingHooks(provider);
   }

@@ -5,7 +5,10 @@
 
 import { deepEqual, equal, match, notDeepEqual, ok, rejects, throws } from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { dirname } from "node:path";
+import { cpSync, mkdtempDisposableSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { format, inspect } from "node:util";
 import type { Json } from "../src/events.js";
@@ -58,12 +61,10 @@ function isRefusal(error: unknown): boolean {
 
 /** Loads the package once more, as when two dependencies each have their own. */
 function secondCopy(): typeof sierradb {
-  const path = require.resolve("../src/index.js");
-  const loaded = Object.entries(require.cache).filter(([name]) => dirname(name) === dirname(path));
-  for (const [name] of loaded) delete require.cache[name];
-  const copy = require(path);
-  Object.assign(require.cache, Object.fromEntries(loaded));
-  return copy;
+  using folder = mkdtempDisposableSync(join(tmpdir(), "sierradb-copy-"));
+  cpSync(join(import.meta.dirname, "../src"), folder.path, { recursive: true });
+  writeFileSync(join(folder.path, "package.json"), '{ "type": "module" }');
+  return createRequire(import.meta.url)(join(folder.path, "index.js"));
 }
 
 describe("personal fields", () => {

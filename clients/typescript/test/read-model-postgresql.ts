@@ -218,7 +218,7 @@ describe("a read model on pg", () => {
       const model = db.readModel("crash", () => pool.connect(), { match: ["crash-*"], setup() {}, apply, erase() {} });
       model.start();`;
     await store.add("crash-1");
-    const options = { cwd: __dirname, timeout: PATIENT.timeoutMs };
+    const options = { cwd: import.meta.dirname, timeout: PATIENT.timeoutMs };
     await rejects(promisify(execFile)(process.execPath, ["-e", script, store.url], options), { code: 1 });
     equal((await store.db.readModel("crash", connected, { match: ["crash-*"] }).status()).state, "torn");
   });
@@ -235,7 +235,7 @@ describe("a read model on pg", () => {
       const starts = process.argv[2] === "start";
       if (starts) model.start();
       model.waitFor(undefined, { timeoutMs: 3600000 }).then(() => starts && db.shutdown()).then(console.log);`;
-    const options = { cwd: __dirname, timeout: PATIENT.timeoutMs };
+    const options = { cwd: import.meta.dirname, timeout: PATIENT.timeoutMs };
     const run = (mode: string) => promisify(execFile)(process.execPath, ["-e", script, store.url, mode], options);
     deepEqual([(await run("start")).stdout, (await run("wait")).stdout], ["true\n", "false\n"]);
   });

@@ -43,13 +43,11 @@ export async function eventually(holds: () => unknown): Promise<void> {
 /** Holds a handler at `pass` until the test opens it. */
 export class Gate {
   isReached = false;
-  open = () => {};
-  readonly #opened = new Promise<void>((resolve) => {
-    this.open = resolve;
-  });
+  readonly #opened = Promise.withResolvers<void>();
+  readonly open = this.#opened.resolve;
 
   pass(): Promise<void> {
     this.isReached = true;
-    return this.#opened;
+    return this.#opened.promise;
   }
 }
