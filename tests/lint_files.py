@@ -83,7 +83,7 @@ def new_headers() -> str:
 
 def tidy(names: list[str], steps: int) -> Command:
     checks = ["--checks=-clang-analyzer-*"] if steps == 0 else []
-    return [CLANG_TIDY, "--quiet", f"--header-filter={new_headers()}", *checks, *names, "--", "-xc", "-std=gnu2x",
+    return [CLANG_TIDY, "--quiet", f"--header-filter={new_headers()}", *checks, *names, "--", "-xc", "-std=gnu23",
             "-D_GNU_SOURCE", "-I.", "-Wno-pragma-once-outside-header", '-DSIERRADB_VERSION=""',
             '-DSIERRADB_LIBEXEC_DIR=""', "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={steps}"]
 
@@ -92,7 +92,7 @@ def commands(names: list[str], fix: bool, steps: int) -> list[Command]:
     """The checks of some files of one kind."""
     layout: Command = [CLANG_FORMAT, *(["-i"] if fix else ["--dry-run", "--Werror", "--ferror-limit=1"]), *names]
     ruff: Command = [TOOLS / "ruff", "check", "--quiet", "--no-cache", "--isolated", "--output-format=concise",
-                     "--line-length=120", "--target-version=py311", "--select=E,F,W,I,B", "--ignore=B905",
+                     "--line-length=120", "--target-version=py314", "--select=E,F,W,I,B", "--ignore=B905",
                      *(["--fix"] if fix else []), *names]
     match kind(names[0]):
         case "c" | "h":
@@ -131,7 +131,7 @@ def types(names: list[str]) -> str:
     """Runs mypy once for all files, because they import each other. The types of installed libraries are ignored."""
     return problems("types", [[TOOLS / "mypy", "--no-site-packages", "--ignore-missing-imports", "--no-error-summary",
                                "--disallow-untyped-defs", "--scripts-are-modules", "--explicit-package-bases",
-                               "--cache-dir=/dev/null", *names]])
+                               "--python-version=3.14", "--cache-dir=/dev/null", *names]])
 
 
 def javascript(names: list[str]) -> str:
