@@ -3,8 +3,6 @@ an account. Nothing here uses a clock, a disk or a network, so the same events a
 needs no server. A form is a schema version. A snapshot is a stored copy of an Account, which saves applying all events
 again."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Any
 

@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """A small bank at the command line: its customers and accounts are streams of events in SierraDB."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

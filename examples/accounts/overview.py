@@ -7,8 +7,6 @@ once, whenever this program ends. For other tables, change `setup` and `apply`, 
 An erasure says that events of a stream have lost their content for good. `event_of` converts a stored event to its
 current schema."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

@@ -4,8 +4,6 @@ A command runs inside `decide`. Its accounts are folded from their events, start
 new events are stored only if those accounts haven't changed meanwhile; otherwise the command runs again. Each event's
 metadata has its form, the schema version by which `as_today` converts it when it is read."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import sierradb

@@ -9,8 +9,6 @@ command's id, and amounts are in cents.
 id was used. The overview reads all events from a checkpoint, which it stores with its tables. An event without a `form`
 in its metadata has schema version 1, whose amounts are in euros. To erase is to remove events' content for good."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import uuid

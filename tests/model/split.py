@@ -29,7 +29,7 @@ import itertools
 import sys
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 SWITCHED = 999  # the last step (SPLIT_STEP_SWITCHED); it is odd, so the parents stay fenced for good
 
@@ -157,14 +157,13 @@ class State(NamedTuple):
 
 Steps = Iterator[tuple[str, State]]
 Origins = dict[State, tuple[State, str] | None]
-T = TypeVar("T")
 
 
 class ViolationError(Exception):
     """A guarantee doesn't hold."""
 
 
-def put(items: tuple[T, ...], index: int, item: T) -> tuple[T, ...]:
+def put[T](items: tuple[T, ...], index: int, item: T) -> tuple[T, ...]:
     return (*items[:index], item, *items[index + 1:])
 
 

@@ -25,7 +25,7 @@ import argparse
 import sys
 from collections import deque
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 # rule: (the scene that shows it, what is done instead)
 RULES = {
@@ -62,7 +62,6 @@ RULES = {
 
 Keys = tuple[int, ...]
 Streams = tuple[tuple[int, ...], ...]  # for each key, the transactions that are stored in it
-Item = TypeVar("Item")
 
 
 class Tx(NamedTuple):
@@ -147,7 +146,7 @@ class ViolationError(Exception):
     """A guarantee doesn't hold."""
 
 
-def put(items: tuple[Item, ...], index: int, item: Item) -> tuple[Item, ...]:
+def put[Item](items: tuple[Item, ...], index: int, item: Item) -> tuple[Item, ...]:
     return items[:index] + (item,) + items[index + 1:]
 
 
