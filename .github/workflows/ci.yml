@@ -13,18 +13,18 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the linters and the upgrade tests need the released commits
           persist-credentials: false
-      # For the versions of Node.js and Java that Debian 12 lacks.
+      # For the versions of Python, Node.js and Java that Debian 13 lacks.
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: .ci/in-docker .ci/in-container
+      - run: .ci/in-docker gcc:16-trixie .ci/in-container
       - name: Keep the logs
         if: failure()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: build-logs
           path: build-logs

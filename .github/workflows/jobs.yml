@@ -25,18 +25,18 @@ jobs:
       matrix:
         job: ${{ fromJSON(inputs.jobs) }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the linters and the upgrade tests need the released commits
           persist-credentials: false
-      # For S3 servers, and the versions of Go, Node.js and Java that Debian 12 lacks.
+      # For S3 servers, and the versions of Python, Go, Node.js and Java that Debian 13 lacks.
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: .ci/in-docker .ci/in-container ${{ inputs.mode }} --job ${{ matrix.job }}
+      - run: .ci/in-docker gcc:16-trixie .ci/in-container ${{ inputs.mode }} --job ${{ matrix.job }}
       - name: Keep the logs
         if: failure()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: build-logs-${{ matrix.job }}
           path: build-logs

@@ -18,16 +18,17 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      # It installs Node.js, Java, and the S3 server for the tarball's test.
+      # It installs Python, Node.js, Java, and the S3 server for the tarball's test.
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: .ci/in-docker .github/release-in-container "$GITHUB_REF_NAME" build/release-files
+      # The package and the tarball are built by Debian's own compiler.
+      - run: .ci/in-docker debian:13 .github/release-in-container "$GITHUB_REF_NAME" build/release-files
       - name: Keep the files
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: sierradb-${{ github.ref_name }}
           path: build/release-files
