@@ -10,7 +10,7 @@
 #
 # Configuration: SIERRADB_<SECTION>_<KEY> in the environment, or arguments (docker run ... sierradb --help). Without
 # a registry, deploy/base-image makes the image that this one starts from.
-ARG BASE=debian:bookworm-slim
+ARG BASE=debian:trixie-slim
 
 FROM ${BASE} AS build
 WORKDIR /src

@@ -1,8 +1,9 @@
 # Shell functions that deploy/run, deploy/example-flights and tests/run share: install what is missing,
 # build, make the Python environment. Sourced by bash with `set -euo pipefail`; $root is the project's folder.
 
-# tests/install puts toolchains here if those of the machine are too old.
-PATH=$root/build/toolchains/node/bin:$root/build/toolchains/java/bin:$PATH
+# Toolchains go here if those of the machine are too old.
+toolchains=$root/build/toolchains
+PATH=$toolchains/bin:$toolchains/node/bin:$toolchains/java/bin:$PATH
 
 say() {
     printf '==> %s\n' "$*" >&2
@@ -66,6 +67,59 @@ need_packages() {
     [[ ${#missing[@]} -eq 0 ]] || fail "still not installed: ${missing[*]}"
 }
 
+# Fails unless the compiler knows C23 by that name. meson.build has the same check.
+need_compiler() {
+    local compiler=${CC:-cc}
+    $compiler -std=gnu23 -fsyntax-only -x c /dev/null 2>/dev/null ||
+        fail "SierraDB needs GCC 14 or clang 18, or newer, and $compiler isn't: build on Debian 13, or set CC"
+}
+
+# conda_forge FOLDER PACKAGE...: installs the packages into that folder of the toolchains.
+conda_forge() {
+    micromamba create --yes --quiet --prefix "$toolchains/$1" --override-channels --channel conda-forge "${@:2}"
+}
+
+# install_python VERSION: installs it as python/bin/pythonVERSION of the toolchains, since Debian 13 has only an older
+# one. It comes from conda-forge if micromamba is in PATH. Otherwise uv, which is on PyPI, fetches its own build.
+install_python() {
+    say "installing Python $1 into build/toolchains"
+    rm -rf "$toolchains/python"
+    if command -v micromamba >/dev/null; then
+        conda_forge python "python=$1"
+        return
+    fi
+    need_packages python
+    /usr/bin/python3 -m venv "$toolchains/uv" &&
+        "$toolchains/uv/bin/pip" install --quiet --disable-pip-version-check uv==0.13.8 &&
+        "$toolchains/uv/bin/uv" python install --quiet --no-bin --install-dir "$toolchains/uv/pythons" "$1" &&
+        ln -sr "$toolchains/uv/pythons/cpython-$1".* "$toolchains/python"
+}
+
+# python_of VERSION PROGRAM: prints the program's real path if it is that Python, and can make virtual environments.
+python_of() {
+    env -C "$root" "$2" -c 'import ensurepip, os, sys
+sys.version.startswith(sys.argv[1] + ".") or sys.exit(1)
+print(os.path.realpath(sys.executable))' "$1" 2>/dev/null
+}
+
+# Makes python3 in PATH the version in .python-version, the newest that has builds of all the tests' packages. The
+# machine's own serves if it has one. The server's build doesn't need this.
+need_python() {
+    local version found
+    version=$(<"$root/.python-version")
+    mkdir -p "$toolchains/bin"
+    (
+        flock 9
+        [[ ! -x $toolchains/bin/python$version ]] || exit 0
+        found=$(python_of "$version" "python$version") ||
+            { install_python "$version" >&2 && found=$(python_of "$version" "$toolchains/python/bin/python3"); } ||
+            fail "this needs Python $version, which couldn't be installed: put python$version into PATH"
+        ln -sf "$found" "$toolchains/bin/python3"
+        ln -sf "$found" "$toolchains/bin/python$version"
+    ) 9>"$toolchains/.python-lock"
+    hash -r
+}
+
 # targets_outside DIR PATTERN: what a build in DIR makes, but for the paths that begin with this regular expression.
 targets_outside() {
     ninja -C "$1" build.ninja >&2
@@ -98,30 +152,21 @@ asan_options=(--buildtype=debugoptimized -Db_sanitize=address,undefined -Db_lund
 # venv PIP-ARGUMENT...: the project's .venv with these packages. A stamp in it says what was
 # installed, so that the second time costs nothing and an interrupted first time is done again.
 venv() {
-    local argument files=() stamp
+    local argument files=() stamp python
     for argument in "$@"; do
         [[ ! -f "$argument" ]] || files+=("$argument")
     done
     stamp="$root/.venv/.done-$(printf '%s\n' "${@#"$root"/}" | cat - "${files[@]}" | sha256sum | cut -c1-16)"
-    [[ ! -f "$stamp" ]] || return 0
+    python=$root/.venv/bin/python$(<"$root/.python-version")
+    need_python
+    [[ ! -f $stamp || ! -x $python ]] || return 0
     mkdir -p "$root/.venv"
     (
         flock 9
-        # Python compiles what it imports, which is a small part.
-        install=("$root/.venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile)
         say "installing into .venv: $*"
-        if [[ ! -x "$root/.venv/bin/pip" ]]; then
-            # .python-version is the newest that has builds of all packages. Without it, Debian's of [python] serves.
-            python=python$(<"$root/.python-version")
-            if ! "$python" -c 'import ensurepip' 2>/dev/null; then
-                say "$python is missing, or lacks ensurepip: using $(/usr/bin/python3 --version) instead"
-                python=/usr/bin/python3
-            fi
-            "$python" -m venv "$root/.venv"
-            # Debian 12's pip takes twice as long to install the tests' packages.
-            "${install[@]}" pip==26.3.1
-        fi
-        "${install[@]}" "$@"
+        [[ -x $python && -x $root/.venv/bin/pip ]] || python3 -m venv --clear "$root/.venv"
+        # Python compiles what it imports, which is a small part.
+        "$python" -m pip install --quiet --disable-pip-version-check --no-compile "$@"
         touch "$stamp"
-    ) 9>"$root/.venv/.lock"
+    ) 9<"$root/.venv"
 }

@@ -26,7 +26,7 @@ def tool(build=None):
         return path
     os.makedirs(folder, exist_ok=True)
     flags = subprocess.run(["pkg-config", "--cflags", "--libs", "fuse3"], check=True, capture_output=True, text=True)
-    subprocess.run(["gcc", "-std=gnu2x", "-O2", "-g", "-Wall", "-Wextra", "-Wshadow", "-Werror", "-o", path + ".new",
+    subprocess.run(["gcc", "-std=gnu23", "-O2", "-g", "-Wall", "-Wextra", "-Wshadow", "-Werror", "-o", path + ".new",
                     *sources[:2], *flags.stdout.split()], check=True)
     os.rename(path + ".new", path)
     return path

@@ -38,7 +38,7 @@ import image_secure  # noqa: E402
 from image_cluster import IMAGE, compose_tool, inspect, run  # noqa: E402
 
 ROOT = image_files.ROOT
-BASE = "debian:bookworm-slim"
+BASE = "debian:trixie-slim"
 PROJECT = f"sierradb-image-test-{os.getpid()}"
 SIZE_MB_MAX = 150
 LAST_LAYER_SECONDS_MAX = 60
