@@ -90,23 +90,25 @@ static bool parse_age(const char *text, uint64_t *ret_ms)
     return true;
 }
 
-/* Only a time with all its digits may have a fraction, which strptime doesn't know, or a zone. A
- * time with a zone must not be before 1970. */
+/* Seconds may have a fraction, which strptime doesn't know. A time with a zone must have all its
+ * digits, and not be before 1970. */
 static bool parse_date(const char *text, struct date *ret_date)
 {
     static const char *const formats[] = {"%FT%T", "%F %T", "%FT%R", "%F %R", "%F"};
     struct tm tm;
     struct tm zone = {0};
     const char *rest = NULL;
+    bool has_seconds = false;
     int ms = 0;
     for (size_t i = 0; rest == NULL && i < sizeof formats / sizeof *formats; i++) {
         tm = (struct tm){.tm_isdst = -1};
         rest = strptime(text, formats[i], &tm);
+        has_seconds = strstr(formats[i], "%T") != NULL;
     }
     if (rest == NULL || strspn(text, "0123456789") != 4 || tm.tm_sec > 59)
         return false;
-    const bool is_full = (size_t)(rest - text) == FULL_LEN && rest[-3] == ':' && rest[-6] == ':';
-    if (is_full && *rest == '.') {
+    const bool is_full = has_seconds && (size_t)(rest - text) == FULL_LEN;
+    if (has_seconds && *rest == '.') {
         for (int scale = 100; isdigit((unsigned char)*++rest); scale /= 10)
             ms += scale * (*rest - '0');
     }

@@ -254,7 +254,7 @@ WRONG = [('{"name":"A"', "this isn't JSON"), ("[1]", "expected an object"), ('{"
          ('{"name":"A","version":-1}', "version: expected"),
          ('{"name":"A","payload_hex":"0"}', "payload_hex: expected"),
          ('{"name":"A","payload":"a","payload_hex":"00"}', "once"),
-         ('{"name":"A","id":""}', "id: expected"), ('{"name":"A","version":7}', "WRONGVER"), ("\0", "this isn't JSON")]
+         ('{"name":"A","id":""}', "id: expected"), ('{"name":"A","version":7}', "WRONGVER"), ("\0", "isn't UTF-8")]
 
 
 @pytest.mark.parametrize("line,text", WRONG, ids=lambda value: repr(value)[:30])
