@@ -1,7 +1,6 @@
 /* Draws conclusions about the archive and about erasures from the nodes' reports. */
 #include "proto/archive.h"
 
-
 const char *archive_wait_text(uint64_t waits)
 {
     switch (waits) {

@@ -20,8 +20,9 @@
 static bool is_divider(const struct node *node, unsigned number);
 static bool is_near(const struct node *node, unsigned number, uint64_t *rest_bytes);
 
-void archive_next_turn(struct node *node)
+bool archive_next_turn(void *ctx)
 {
+    struct node *node = ctx;
     struct helper *helper = node->helpers[HELPER_STAGED_ARCHIVE];
     struct staged_upload *upload = &node->split.upload;
     bool divides = false;
@@ -34,10 +35,12 @@ void archive_next_turn(struct node *node)
         buf_release(&upload->error);
         *upload = (struct staged_upload){0};
     }
+    /* While a live file is broken, a new archived could take a key that isn't in force. */
     if (upload->generation == 0 && divides && helper_has_ended(helper) &&
-        node->archive_health.point.state == RECOVERY_KNOWN &&
+        node->live_files.problem.len == 0 && node->archive_health.point.state == RECOVERY_KNOWN &&
         helper_begin(helper, node->config, buf_span(&node->meta->packed_plan)))
         upload->generation = generation;
+    return !helper_has_ended(helper);
 }
 
 /* Answers the second archived's request with the dividers' commit points. These uploads take no
@@ -68,8 +71,14 @@ void archive_next_answer(struct node *node, const struct msg_archive_req *reques
     buf_release(&points);
 }
 
-bool archive_next_is_awaited(const struct node *node)
+struct span archive_next_error(const struct node *node)
 {
+    return buf_span(&node->split.upload.error);
+}
+
+bool archive_next_is_awaited(void *ctx)
+{
+    const struct node *node = ctx;
     const struct staged_upload *upload = &node->split.upload;
     uint64_t rest_bytes = 0;
     if (node->config->archive.url[0] == '\0' || !split_is_open(&node->meta->split))
@@ -102,8 +111,9 @@ static bool is_near(const struct node *node, unsigned number, uint64_t *rest_byt
     const struct child_stats *stats = &node->children[number].stats;
     const struct rec_shipped_bucket shipped = archive_find_shipped(
         buf_span(&node->split.upload.buckets), node->supervisor.children[number].index);
-    if (node->split.copied_ms == 0 || stats->answered_ms <= node->split.copied_ms ||
-        stats->bucket.commit_idx == 0 || shipped.state != ARCHIVE_SHIPS)
+    const uint64_t copied_ms = splitter_copied_ms(node->splitter);
+    if (copied_ms == 0 || stats->answered_ms <= copied_ms || stats->bucket.commit_idx == 0 ||
+        shipped.state != ARCHIVE_SHIPS)
         return false;
     *rest_bytes += archive_pending_bytes(&stats->bucket, &shipped);
     return shipped.idx >= stats->bucket.commit_idx ||

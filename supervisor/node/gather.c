@@ -180,7 +180,7 @@ static void tell_node(const struct node *node, uint64_t archived_ms, struct buf 
         disk.size_bytes,
         max_u64((uint64_t)backup.st_mtim.tv_sec * 1000000 + (uint64_t)backup.st_mtim.tv_nsec / 1000,
                 archived_ms * 1000));
-    split_print_stats(node, text);
+    splitter_print_stats(node->splitter, text);
 }
 
 static void tell_process(struct metrics_teller *teller, int pid, uint64_t bytes, bool up,

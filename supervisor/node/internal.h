@@ -1,9 +1,8 @@
 /* The node's state, shared by node.c (life), requests.c (what operators ask for), report.c (what
- * they see), gather.c (figures), join.c and grow.c (the cluster changes), split.c, archive.c, and
+ * they see), gather.c (figures), join.c and grow.c (the cluster changes), archive.c, and
  * empty_node.c (an empty node beside an archive, or beside a restored node). */
 #pragma once
 
-#include <pthread.h>
 #include <uv.h>
 
 #include "common/uuid.h"
@@ -19,6 +18,7 @@
 #include "supervisor/node/ports.h"
 #include "supervisor/node/process.h"
 #include "supervisor/node/shelves.h"
+#include "supervisor/node/split.h"
 #include "supervisor/node/supervisor.h"
 
 struct node;
@@ -88,37 +88,11 @@ struct archive_stopping {
     uint64_t wanted_position, wanted_until_ms; /* by another node */
 };
 
-/* A thread removes DIR/next or DIR/previous. It alone touches `result` and `error` until it ends.
- */
-struct split_removal {
-    const char *dir;
-    const char *name; /* NULL: no removal runs */
-    pthread_t thread;
-    enum err result;
-    struct buf error;
-};
-
 /* What the archived that uploads the children has reported last. */
 struct staged_upload {
     uint64_t generation; /* for which it runs; 0: none runs */
     struct buf buckets, error;
     uint64_t reported_ms;
-};
-
-/* What the node knows of a split beyond meta.json. */
-struct node_split {
-    struct buf failure;  /* why the node can't carry out the open plan; empty: it can */
-    struct buf switched; /* a split_plan with VERDICT_SWITCH; empty: none has come */
-    struct buf told;     /* the last split_stored on this link to netd */
-    struct split_removal removal;
-    struct staged_upload upload;
-    struct live_files files;
-    bool children_serve;       /* as in split_facts */
-    uint64_t permille, rounds; /* of netd's last report_split */
-    uint64_t copied_ms;        /* since when `permille` is 1000; 0: it isn't */
-    uint64_t look_ms;          /* when the disk and the removal are examined next */
-    uint64_t execute_ms;       /* when launch_check executes the programs next */
-    uint64_t retry_ms;         /* what the disk has refused isn't tried before this time */
 };
 
 /* A reload that an operator has asked for. */
@@ -177,7 +151,11 @@ struct node {
     struct archive_stopping archive_stopping;
     struct roll_call *roll_call; /* supervisor/node/roll_call.h; NULL: none */
     struct node_join join;
-    struct node_split split;
+    struct splitter *splitter;
+    struct {
+        struct staged_upload upload;
+    } split;
+    struct live_files live_files;
     struct reload reload;
     struct supervisor supervisor;
     struct node_child *children;
@@ -261,12 +239,15 @@ void note_pack(const struct node *node, struct buf *out);
 void note_tell(struct node *node);
 
 /* --- archive_next.c --- */
-/* Starts or ends the archived that uploads the children of a split. */
-void archive_next_turn(struct node *node);
+/* Starts or ends the archived that uploads the children of a split. Returns whether its process
+ * still runs. This and archive_next_is_awaited are a split_host's callbacks: `ctx` is the node. */
+bool archive_next_turn(void *ctx);
 void archive_next_answer(struct node *node, const struct msg_archive_req *request,
                          struct buf *answer);
 /* The switch must wait for that process. */
-bool archive_next_is_awaited(const struct node *node);
+bool archive_next_is_awaited(void *ctx);
+/* Why its uploads fail; empty: they don't. */
+struct span archive_next_error(const struct node *node);
 
 /* --- empty_node.c --- */
 /* Takes the first decision for an empty directory, and sets node->meta and node->joins. It may
@@ -344,21 +325,15 @@ void join_on_reply(struct node *node, const struct msg_join_reply *reply);
 /* A random number for a data directory. */
 uint64_t join_new_directory(void);
 
-/* --- split.c --- */
-void split_on_plan(struct node *node, const struct msg_split_plan *plan);
-/* The link to a new netd is up, and nothing has been sent on it yet. */
-void split_on_netd(struct node *node);
-/* A staged replica has lost files of its log (bucketd/watch.h). */
-void split_on_log_replaced(struct node *node, uint32_t child);
-/* The node needs a newer report of netd. */
-bool split_wants_cluster(const struct node *node);
-void split_on_cluster(struct node *node, const struct msg_report_reply *report);
-/* Turns a bucket's spec into that of its staged replica. The caller closes spec->config_fd. */
-void split_fill_spec(const struct node *node, uint32_t child, struct process_spec *spec);
-/* For the metrics of the source NODE. */
-void split_print_stats(const struct node *node, struct buf *out);
-/* Follows grow_turn, which saves meta.json. Returns when it wants to be called next. */
-uint64_t split_turn(struct node *node, uint64_t now_ms);
+static inline bool split_wants_cluster(const struct node *node)
+{
+    return splitter_wants_report(node->splitter);
+}
+
+static inline void split_on_cluster(struct node *node, const struct msg_report_reply *report)
+{
+    splitter_on_report(node->splitter, report, node_now_ms());
+}
 
 /* --- shares.c --- */
 struct msg_shares shares_of(const struct node *node);

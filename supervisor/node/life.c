@@ -49,7 +49,7 @@ void life_reload(struct node *node, const char *reason)
     log_info(&node->log, "node.reloading", "reason=\"%s\"", reason);
     node->stop_ms = node_now_ms();
     node->reloads = true;
-    live_files_look(&node->split.files, node->config, node->launch.copies);
+    live_files_look(&node->live_files, node->config, node->launch.copies);
     supervisor_kill_all(&node->supervisor, node->stop_ms);
     for (unsigned i = 0; i < node->ports.count; i++)
         ports_keep(node->ports.fds[i]);

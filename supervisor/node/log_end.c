@@ -32,5 +32,5 @@ void log_end_record(struct node_child *child, const struct msg_log_replaced *rep
         disk_posix_close(disk);
     supervisor_on_unlinked(&node->supervisor, child->number, node_now_ms());
     if (supervised->kind == CHILD_STAGED && !supervised->released)
-        split_on_log_replaced(node, supervised->index);
+        splitter_on_log_replaced(node->splitter, supervised->index);
 }

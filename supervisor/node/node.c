@@ -35,12 +35,15 @@
 #define STATS_QUIET_MS 5000
 /* A second signal so much later means it: kill. */
 #define STOP_TWICE_MS_MIN 1000
+/* Readiness overlooks starting processes for at most this time after a switch. */
+#define SWITCH_MS_MAX 30000U
 
 static void raise_open_files(struct node *node);
 static enum err prepare_node(struct node *node, struct config *config, struct buf *error);
 static enum err open_meta(struct node *node, struct buf *error);
 static void init_children(struct node *node);
 static void init_supervisor(struct node *node);
+static void init_splitter(struct node *node);
 static void start_processes(struct node *node, uint64_t now_ms);
 static void start_loop(struct node *node);
 static bool start_child(void *ctx, unsigned number, uint64_t boot);
@@ -71,6 +74,7 @@ _Noreturn void node_run(struct config *config, const struct launch *launch)
     }
     init_children(node);
     init_supervisor(node);
+    init_splitter(node);
     life_hold_signals(true); /* The threads that begin now must take none. */
     start_loop(node);
     life_hold_signals(false);
@@ -336,7 +340,7 @@ static bool start_child(void *ctx, unsigned number, uint64_t boot)
         spec.opens = opener_paths_of(node->config, true);
         spec.opens.copies = node->launch.copies;
     } else if (c->kind == CHILD_STAGED) {
-        split_fill_spec(node, c->index, &spec);
+        splitter_fill_spec(node->splitter, c->index, &spec);
     } else if (node->shelves.count > 0) {
         spec.shelves =
             (struct process_fds){&node->shelves.writable[node_shelf_of(node, number)], 1};
@@ -369,7 +373,7 @@ static void on_link_up(void *ctx, struct link *link)
         grow_tell_format(child); /* it may have risen since the bucket's process was started */
     } else {
         child->node->told_note.len = 0; /* a new netd has none */
-        split_on_netd(child->node);
+        splitter_on_netd(child->node->splitter, node_now_ms());
     }
     tell_shelf_limit(child);
     supervisor_on_linked(&child->node->supervisor, child->number);
@@ -418,7 +422,7 @@ static void on_link_message(void *ctx, struct link *link, const struct msg *msg)
     else if (msg->tag == TAG_cut_wanted && child->number == 0)
         archive_stop_on_wanted(child->node, msg->u.cut_wanted.position);
     else if (msg->tag == TAG_split_plan && child->number == 0)
-        split_on_plan(child->node, &msg->u.split_plan);
+        splitter_on_plan(child->node->splitter, &msg->u.split_plan, node_now_ms());
     else if (msg->tag == TAG_working && child->number > 0)
         shares_on_working(child, msg->u.working);
     else if (msg->tag == TAG_log_begun)
@@ -505,6 +509,66 @@ static void on_signal(uv_signal_t *handle, int number)
     life_stop(node, now_ms);
 }
 
+/* --- What a split needs of the node --- */
+
+static bool is_stopping(void *ctx)
+{
+    return ((const struct node *)ctx)->stop_ms != 0;
+}
+
+static const struct rec_bucketd_state *state_of(void *ctx, unsigned number)
+{
+    const struct child_stats *stats = &((const struct node *)ctx)->children[number].stats;
+    return stats->text.len > 0 ? &stats->bucket : NULL;
+}
+
+static struct buf *netd_outbox(void *ctx)
+{
+    const struct node_child *netd = &((const struct node *)ctx)->children[0];
+    return netd->link_up ? link_outbox(netd->link) : NULL;
+}
+
+static bool has_appends(void *ctx)
+{
+    return shares_of(ctx).cpu_ppm != 0;
+}
+
+static void on_switched(void *ctx)
+{
+    struct node *node = ctx;
+    node->launch.was_ready = report_is_ready(node);
+    life_reload(node, "the store has switched to more buckets");
+}
+
+/* A node that was ready at the switch of a split stays so while its processes start (report.c),
+ * because all nodes switch at once, and requests wait meanwhile. That ends as soon as it is ready
+ * in fact, or after SWITCH_MS_MAX. */
+static void end_switch_if_due(struct node *node, uint64_t now_ms)
+{
+    if (!node->launch.was_ready || !node->is_started || node->stop_ms != 0)
+        return;
+    node->launch.was_ready = false;
+    node->launch.was_ready = now_ms - node->started_ms < SWITCH_MS_MAX && !report_is_ready(node);
+}
+
+static void init_splitter(struct node *node)
+{
+    node->splitter = splitter_new(&(struct split_host){.config = node->config,
+                                                       .log = &node->log,
+                                                       .meta = node->meta,
+                                                       .supervisor = &node->supervisor,
+                                                       .launch = &node->launch,
+                                                       .files = &node->live_files,
+                                                       .ctx = node,
+                                                       .is_stopping = is_stopping,
+                                                       .state_of = state_of,
+                                                       .netd_outbox = netd_outbox,
+                                                       .has_appends = has_appends,
+                                                       .turn_upload = archive_next_turn,
+                                                       .awaits_upload = archive_next_is_awaited,
+                                                       .on_switched = on_switched});
+}
+
 /* --- The loop --- */
 
 static void start_loop(struct node *node)
@@ -543,7 +607,8 @@ static void end_turn(void *ctx)
     uint64_t now_ms = node_now_ms();
     start_processes(node, now_ms);
     grow_turn(node, now_ms);
-    uint64_t next_ms = split_turn(node, now_ms);
+    end_switch_if_due(node, now_ms);
+    uint64_t next_ms = node->is_started ? splitter_turn(node->splitter, now_ms) : UINT64_MAX;
     next_ms = min_u64(next_ms, reload_turn(node, now_ms));
     next_ms = min_u64(next_ms, life_turn(node, now_ms));
     if (node->is_started)

@@ -94,9 +94,9 @@ START_TEST(a_missing_note_is_no_proof_that_there_is_no_archive)
     if (notes[_i].has_note)
         rec_pack_gossip_note(&note, &(struct rec_gossip_note){0});
     pack_node(&nodes, (struct rec_report_node){.alive = true});
-    rec_pack_report_node(&nodes, &(struct rec_report_node){.node = 1,
-                                                           .alive = notes[_i].is_alive,
-                                                           .note = buf_span(&note)});
+    rec_pack_report_node(
+        &nodes,
+        &(struct rec_report_node){.node = 1, .alive = notes[_i].is_alive, .note = buf_span(&note)});
     for (uint64_t node = 0; node <= notes[_i].has_replica; node++)
         rec_pack_report_replica(&replicas, &(struct rec_report_replica){
                                                .node = node, .alive = true, .erased_idx = 900});
