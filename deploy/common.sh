@@ -91,8 +91,8 @@ install_python() {
     need_packages python
     /usr/bin/python3 -m venv "$toolchains/uv" &&
         "$toolchains/uv/bin/pip" install --quiet --disable-pip-version-check uv==0.13.8 &&
-        "$toolchains/uv/bin/uv" python install --quiet --no-bin --install-dir "$toolchains/uv/pythons" "$1" &&
-        ln -sr "$toolchains/uv/pythons/cpython-$1".* "$toolchains/python"
+        "$toolchains/uv/bin/uv" python install --no-bin --install-dir "$toolchains/uv/pythons" "$1" &&
+        ln -sr "$toolchains/uv/pythons/cpython-$1"-* "$toolchains/python"
 }
 
 # python_of VERSION PROGRAM: prints the program's real path if it is that Python, and can make virtual environments.

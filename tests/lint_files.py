@@ -92,7 +92,7 @@ def commands(names: list[str], fix: bool, steps: int) -> list[Command]:
     """The checks of some files of one kind."""
     layout: Command = [CLANG_FORMAT, *(["-i"] if fix else ["--dry-run", "--Werror", "--ferror-limit=1"]), *names]
     ruff: Command = [TOOLS / "ruff", "check", "--quiet", "--no-cache", "--isolated", "--output-format=concise",
-                     "--line-length=120", "--target-version=py314", "--select=E,F,W,I,B", "--ignore=B905",
+                     "--line-length=120", "--target-version=py314", "--select=E,F,W,I,B", "--ignore=B905,B912",
                      *(["--fix"] if fix else []), *names]
     match kind(names[0]):
         case "c" | "h":
