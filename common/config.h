@@ -236,7 +236,7 @@ void config_print_help(struct buf *out);
 
 static inline enum run_content config_run_content(const struct config *config)
 {
-    enum run_content content = RUN_CONTENT_AUTO;
+    enum run_content content = RUN_CONTENT_EVENTS;
     (void)run_content_parse(config->runs.content, &content); /* it was checked when it was set */
     return content;
 }

@@ -445,7 +445,6 @@ static struct msg report(struct daemon *daemon, bool wants_points)
                           .buckets = buf_span(&buckets),
                           .error = span_str(error),
                           .prefix = daemon->cycles.prefix,
-                          .are_positions_off = daemon->cycles.are_positions_off,
                           .stats = buf_span(&stats),
                           .checks = buf_span(&checks),
                           .stop = buf_span(&stop),
