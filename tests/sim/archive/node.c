@@ -202,6 +202,8 @@ static void answer_cluster(struct world *world, struct node *node)
         struct buf note = {0};
         if (node->stop_until_ms != 0)
             pack_note(world, node, node == &world->nodes[i], &note);
+        else
+            rec_pack_gossip_note(&note, &(struct rec_gossip_note){0});
         rec_pack_report_node(&nodes, &(struct rec_report_node){
                                          .node = i, .alive = is_alive, .note = buf_span(&note)});
         buf_release(&note);
