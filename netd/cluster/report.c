@@ -363,12 +363,16 @@ void cluster_get_report(struct cluster *cluster, struct msg_report_reply *ret_re
     view_release(&view);
 }
 
-/* Prints "refused node 0 refuses this node: ..." for the first node that refuses this one. */
+/* Prints "refused node 0 refuses this node: ..." for the first node that refuses this one. A node
+ * that was upgraded alone has no session at all, and names a peer whose release is too old. */
 static void print_refusal(const struct cluster *cluster, struct buf *out)
 {
     struct peer_info info;
+    struct peers_totals totals;
+    peers_get_totals(cluster->peers, &totals);
     for (uint32_t i = 0; i < peers_count(cluster->peers); i++) {
-        if (!peers_get_node(cluster->peers, i, &info) || !info.refuses_us)
+        if (!peers_get_node(cluster->peers, i, &info) ||
+            !(info.refuses_us || (info.is_too_old && totals.alive == 0)))
             continue;
         buf_printf(out, "refused %.*s\n", (int)info.refusal.len, (const char *)info.refusal.ptr);
         return;

@@ -323,6 +323,7 @@ bool peers_get_node(const struct peers *peers, uint32_t node, struct peer_info *
         .version = span_of(at->version, at->version_len),
         .refusal = peers_is_refused(at) ? buf_span(&at->refusal) : span_of("", 0),
         .refuses_us = peers_is_refused(at) && at->refuses_us,
+        .is_too_old = peers_is_refused(at) && at->is_too_old,
         .alive = at->alive,
         .boot = at->last_boot,
         .age_ms = at->age_ms,

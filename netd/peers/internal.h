@@ -44,7 +44,7 @@ struct peer_node {
 
     /* Why it is refused, for people; empty since the last session. */
     struct buf refusal;
-    bool refuses_us;
+    bool refuses_us, is_too_old;
     uint64_t refused_ms, refusal_logged_ms; /* loop times */
 
     /* What it told. */

@@ -84,6 +84,7 @@ struct peer_info {
     struct span version; /* of its program; empty before the first session */
     struct span refusal; /* why there can't be a session, and what to do; empty: none is known */
     bool refuses_us;     /* then it is this node that must change */
+    bool is_too_old;     /* or it is that one's release */
     bool alive;
     uint64_t boot;       /* 0: never heard */
     uint64_t age_ms;     /* when it started; 0: never heard */

@@ -54,6 +54,7 @@ void peers_take_refusal(struct peer_node *node, const struct msg_peer_hello *hel
     peer_settings_explain(own, &theirs, node->node, hello->version, &text);
     keep_refusal(node, text, peer_settings_own_wrong(own, &theirs),
                  theirs.is_too_old ? "peer.too_old" : "peer.other_settings");
+    node->is_too_old = theirs.is_too_old;
     if (!theirs.is_too_old && node->peers->callbacks.on_refused != NULL)
         node->peers->callbacks.on_refused(node->peers->callbacks.ctx, hello);
 }
@@ -107,6 +108,7 @@ void peers_take_rival(struct peer_node *node, const char *ip)
                "with `--bootstrap false` and `--peers` with the address of one running node",
                ip, node->node, node->peers->node_count);
     keep_refusal(node, text, false, "peer.index_taken");
+    node->is_too_old = false;
 }
 
 /* Whether the refusal is current. The node says hello several times a second as long as it runs
@@ -133,26 +135,22 @@ void peers_count_refusal(struct peers *peers, const char *address, const struct 
 }
 
 /* Release 0.1.0 has no TLS. It opens a connection with a hello in the clear: a length, a frame's
- * head, and the message. Nothing proves that hello, so it only explains why a member is missing, in
- * words that the sender can't choose. Returns whether the bytes are one. */
+ * head, and a message with its version. Nothing proves that hello, so it isn't unpacked, and only
+ * explains why a member is missing. Returns whether the bytes are one. */
 static bool refuse_first_release(struct peers *peers, struct span bytes)
 {
-    const struct msg_peer_hello first = {.version = span_str("0.1.0")};
-    const size_t body_at = sizeof(uint32_t) + PEER_HEAD_BYTES;
-    if (bytes.len <= body_at)
+    static const char packed[] = "\2450.1.0"; /* msgpack's string of five bytes */
+    if (bytes.len < sizeof(uint32_t) + PEER_HEAD_BYTES ||
+        memmem(bytes.ptr, bytes.len, packed, strlen(packed)) == NULL)
         return false;
     const struct peer_head head = peer_frame_peek(bytes.ptr + sizeof(uint32_t));
     if (!uuid_equal(&head.cluster_id, &peers->own.cluster_id) ||
         head.from_node >= peers->node_count)
         return false;
     struct peer_node *node = &peers->nodes[head.from_node];
-    struct span body = span_of(bytes.ptr + body_at, bytes.len - body_at);
-    struct msg msg;
-    if (node->peers == NULL || node->connected || node->alive ||
-        msg_unpack(&body, &msg) != ERR_OK || msg.tag != TAG_peer_hello ||
-        !span_equal(msg.u.peer_hello.version, first.version))
+    if (node->peers == NULL || node->connected || node->alive)
         return false;
-    peers_take_refusal(node, &first);
+    peers_take_refusal(node, &(struct msg_peer_hello){.version = span_str(packed + 1)});
     return true;
 }
 
