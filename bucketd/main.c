@@ -190,12 +190,6 @@ static void on_shares(void *ctx, const struct msg_shares *shares)
     bucket_set_shares(d->bucket, shares);
 }
 
-static void on_format_raised(void *ctx, uint64_t format)
-{
-    struct daemon *d = ctx;
-    settings_on_format(d->bucket, &d->config, format);
-}
-
 static struct buf *find_outbox(void *ctx, uint32_t number)
 {
     struct daemon *d = ctx;
@@ -268,8 +262,7 @@ int main(int argc, char **argv)
                                         .on_stats = on_stats,
                                         .on_damage_found = on_damage_found,
                                         .on_shelf_limit = on_shelf_limit,
-                                        .on_shares = on_shares,
-                                        .on_format_raised = on_format_raised};
+                                        .on_shares = on_shares};
     if (d->args.attached.len > 0)
         enter_stage(d);
     struct disk *disk = open_disk(d); /* makes the directory that remains to it */

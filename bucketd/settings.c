@@ -1,10 +1,8 @@
 /* The node's budgets for caches and background I/O are divided evenly among `sharers` buckets. The
- * read cache is taken off the cache budget first. Features that store newer kinds of data are
- * enabled only once the data directory's format allows them. */
+ * read cache is taken off the cache budget first. */
 #include "bucketd/settings.h"
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "common/placement.h"
 #include "common/resources.h"
 #include "proto/shelf_map.h"
@@ -35,13 +33,10 @@ void settings_of_bucket(const struct config *c, const struct child_args *args, u
         .lease_ns = c->groups.lease_ms * NS_PER_MS,
         .deliveries_max = c->groups.max_deliveries,
         .pending_max = c->groups.max_pending,
-        .may_have_groups = args->format >= DATA_FORMAT_GROUPS,
-        .may_have_timers = args->format >= DATA_FORMAT_WORKERS,
         .erase_within_ns = c->deletion.within_ms * NS_PER_MS,
         .erase_bytes_per_s = max_u64(c->deletion.bytes_per_s / sharers, 1),
         .clients_may_delete = c->deletion.streams[0] != '\0',
-        .may_have_deletions = args->format >= DATA_FORMAT_DELETION,
-        .run_content = run_content_in(config_run_content(c), args->format),
+        .run_content = config_run_content(c),
         .run_file_bytes =
             min_u64(max_u64(c->segment.size_bytes, RUN_FILE_BYTES_MIN), RUN_FILE_BYTES_MAX),
         .merge_bytes_per_s = max_u64(c->runs.bytes_per_s / sharers, 1),
@@ -82,13 +77,4 @@ void settings_stage(const struct msg_split_plan *plan, struct bucket_config *con
     config->index_cache_bytes = min_u64(config->index_cache_bytes, STAGED_CACHE_BYTES);
     config->rules.count = 0;
     config->scrub_bytes_per_s = 0;
-}
-
-void settings_on_format(struct bucket *bucket, const struct config *c, uint64_t format)
-{
-    if (format >= DATA_FORMAT_DELETION)
-        bucket_allow_deletions(bucket);
-    if (format >= DATA_FORMAT_WORKERS)
-        bucket_allow_timers(bucket);
-    bucket_set_run_content(bucket, run_content_in(config_run_content(c), format));
 }

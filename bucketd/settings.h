@@ -12,5 +12,3 @@ void settings_of_bucket(const struct config *c, const struct child_args *args, u
                         struct bucket_config *ret_config);
 /* Adapts the settings for a split's staged replica. `config->bucket` must be the child's number. */
 void settings_stage(const struct msg_split_plan *plan, struct bucket_config *config);
-/* Enables the features that the data directory's new format allows. */
-void settings_on_format(struct bucket *bucket, const struct config *c, uint64_t format);

@@ -8,9 +8,7 @@
 
 /* --- Ids and names ---------------------------------------------------------------------------- */
 #define STREAM_ID_LEN_MAX 255u
-/* Programs that know only DATA_FORMAT_FIRST take no longer names. */
-#define STREAM_SHORT_LEN_MAX 64u
-#define EVENT_NAME_LEN_MAX   255u
+#define EVENT_NAME_LEN_MAX 255u
 /* Of a pattern for names of streams: each name costs time for both lengths. */
 #define STREAM_PATTERN_LEN_MAX 256u
 /* Patterns of one filter (proto/filter.h), and names of events in it: each event is compared with

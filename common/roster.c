@@ -7,7 +7,6 @@
 #include "common/address.h"
 #include "common/assert.h"
 #include "common/config_keys.h"
-#include "common/data_format.h"
 
 static bool is_later(const struct roster_entry *a, const struct roster_entry *b);
 
@@ -17,12 +16,12 @@ void roster_release(struct roster *roster)
     *roster = (struct roster){0};
 }
 
-void roster_add_birth(struct roster *roster, const struct config *config, uint64_t format)
+void roster_add_birth(struct roster *roster, const struct config *config, bool is_even)
 {
     const struct config_peers *peers = &config->network.peers;
     /* A node that has replaced node 0 has another node's address as its one peer. */
     const bool is_replacement = config->node.count == 1 && !config->cluster.bootstrap;
-    roster->is_even |= format >= DATA_FORMAT_EVEN;
+    roster->is_even |= is_even;
     for (uint32_t node = 0; node < config->node.count; node++) {
         struct roster_entry entry = {.listed = true};
         struct buf address = {0};

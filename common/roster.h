@@ -34,14 +34,14 @@ struct roster {
     struct roster_entry *entries; /* indexed by node */
     uint32_t count;               /* the highest index + 1 */
     /* Nodes hold and lead equally many buckets even without zones (common/placement.h). The flag is
-     * never cleared, so a merged list has it if either list had it. It needs DATA_FORMAT_EVEN. */
+     * never cleared, so a merged list has it if either list had it. */
     bool is_even;
 };
 
 void roster_release(struct roster *roster);
 /* Adds the nodes that the cluster began with, in version 0. Those that multicast DNS finds have no
- * address. The list is even if the store's data format allows that. */
-void roster_add_birth(struct roster *roster, const struct config *config, uint64_t format);
+ * address. */
+void roster_add_birth(struct roster *roster, const struct config *config, bool is_even);
 /* Returns a node's entry, or NULL if it isn't listed. Valid until the next change. */
 const struct roster_entry *roster_find(const struct roster *roster, uint64_t node);
 /* Counts the listed nodes, including removed ones. */

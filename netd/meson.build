@@ -12,7 +12,7 @@ cluster_view_lib = static_library('cluster_view', 'cluster/view.c', 'cluster/out
 netd_core_lib = static_library('netd_core',
   'netd.c', 'services.c',
   'clients/accounts.c', 'clients/client.c', 'clients/clients.c', 'clients/login.c',
-  'cluster/changes.c', 'cluster/formats.c', 'cluster/moves.c', 'cluster/positions.c', 'cluster/relay.c',
+  'cluster/changes.c', 'cluster/formats.c', 'cluster/moves.c', 'cluster/relay.c',
   'cluster/report.c',
   'cluster/split.c', 'cluster/split_requests.c', 'cluster/split_rounds.c', 'cluster/split_staged.c',
   'commands/acl.c', 'commands/append.c', 'commands/block.c', 'commands/cluster.c', 'commands/command.c',

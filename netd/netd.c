@@ -4,7 +4,6 @@
 #include "common/data_format.h"
 #include "common/generation.h"
 #include "common/partition_map.h"
-#include "common/retention.h"
 #include "netd/clients/client.h"
 #include "netd/commands/block.h"
 #include "netd/commands/sentinel.h"
@@ -14,7 +13,6 @@
 
 static void find_overloads(struct netd *netd, uint64_t now_ms);
 static void find_faults(struct netd *netd);
-static void ask_for_format(struct netd *netd, uint64_t now_ms);
 static uint64_t next_wait_ms(const struct netd *netd);
 static void send_calls(struct netd *netd);
 static void leave_if_quiet(struct netd *netd);
@@ -164,26 +162,6 @@ static void tail_damaged(void *ctx, uint32_t partition, struct span text)
              (int)text.len, text.len > 0 ? (const char *)text.ptr : "");
 }
 
-static void on_heads(void *ctx)
-{
-    struct netd *netd = ctx;
-    struct services *services = &netd->services;
-    enum order_step step =
-        promises_heads(services->order.promises, &netd->heads.end, &netd->heads.waiter);
-    enum heads_found found = netd->heads.end.is_empty ? HEADS_EMPTY : HEADS_EVENTS;
-    if (step != ORDER_PENDING)
-        positions_on_heads(&services->positions, step == ORDER_FAILED ? HEADS_FAILED : found,
-                           services_now_ms(services));
-}
-
-static void ask_heads(void *ctx)
-{
-    struct netd *netd = ctx;
-    netd->heads.waiter = (struct order_waiter){.wake = on_heads, .ctx = netd};
-    netd->heads.end = (struct store_end){0};
-    order_wake(&netd->services.order, &netd->heads.waiter);
-}
-
 /* --- The daemon --- */
 
 static enum err open_cluster(struct netd *netd, struct config *config,
@@ -214,35 +192,6 @@ static enum err open_cluster(struct netd *netd, struct config *config,
     if (args->listed && msg_unpack(&attached, &msg) == ERR_OK && msg.tag == TAG_nodes)
         cluster.nodes = msg.u.nodes.nodes;
     return cluster_new(&cluster, &services->cluster);
-}
-
-/* The data format, and what raises it without a command. */
-static void init_formats(struct netd *netd, const struct child_args *args)
-{
-    struct services *services = &netd->services;
-    const struct config *config = services->config;
-    formats_init(&services->formats, cluster_peers(services->cluster), args->format,
-                 config->network.request_timeout_ms);
-    const enum run_content content = config_run_content(config);
-    uint64_t new_format = content >= RUN_CONTENT_EVENTS ? DATA_FORMAT_RUNS : 0;
-    /* The first list of a new single node will be even. A new cluster sees to that by itself. */
-    if (!config_has_others(config) && !args->had_log)
-        new_format = DATA_FORMAT_EVEN;
-    positions_init(&services->positions,
-                   &(struct positions_config){.formats = &services->formats,
-                                              .router = services->router,
-                                              .had_log = args->had_log,
-                                              .new_format = new_format,
-                                              .ctx = netd,
-                                              .ask_heads = ask_heads},
-                   services_now_ms(services));
-    struct retention_rules rules;
-    struct span word;
-    netd->has_rules =
-        retention_parse(span_str(config->deletion.rules), &rules, &word) == NULL && rules.count > 0;
-    netd->wanted_format = netd->has_rules ? DATA_FORMAT_DELETION : 0;
-    if (content == RUN_CONTENT_EVENTS)
-        netd->wanted_format = DATA_FORMAT_RUNS;
 }
 
 static void init_routing(struct netd *netd, const struct child_args *args)
@@ -322,7 +271,8 @@ enum err netd_init(struct netd *netd, const struct netd_world *world, struct con
     enum err err = open_cluster(netd, config, args);
     if (err != ERR_OK)
         return err;
-    init_formats(netd, args);
+    formats_init(&services->formats, cluster_peers(services->cluster), args->format, DATA_FORMAT);
+    router_begin_positions(services->router);
     sentinel_tick(services, services->started_ms);
     return ERR_OK;
 }
@@ -346,7 +296,7 @@ void netd_on_bucket_ended(void *ctx, uint64_t bucket, uint64_t boot)
 void netd_on_format_raised(void *ctx, uint64_t format)
 {
     struct netd *netd = ctx;
-    formats_on_raised(&netd->services.formats, format);
+    formats_on_raised(&netd->services.formats, format, services_now_ms(&netd->services));
     cluster_on_format(netd->services.cluster, format);
 }
 
@@ -361,12 +311,9 @@ static void find_position(void *ctx)
 {
     struct netd *netd = ctx;
     const struct services *services = &netd->services;
-    struct msg_position_reply reply = {.req_id = netd->position.req_id,
-                                       .are_off = positions_are_off(&services->positions)};
+    struct msg_position_reply reply = {.req_id = netd->position.req_id};
     const enum order_step step =
-        positions_are_on(&services->positions)
-            ? promises_end(services->order.promises, &netd->position.end, &netd->position.waiter)
-            : ORDER_FAILED;
+        promises_end(services->order.promises, &netd->position.end, &netd->position.waiter);
     if (step == ORDER_PENDING)
         return;
     reply.position = step != ORDER_FAILED ? netd->position.end.position : 0;
@@ -470,8 +417,7 @@ void netd_print_stats(struct netd *netd, struct buf *out)
 static void tell_time(struct netd *netd, uint64_t now_ms)
 {
     const struct services *services = &netd->services;
-    if ((services->formats.own < DATA_FORMAT_WORKERS && !netd->has_rules) ||
-        !config_has_others(services->config) || now_ms < netd->tell_time_at_ms)
+    if (!config_has_others(services->config) || now_ms < netd->tell_time_at_ms)
         return;
     const uint64_t time_ns = node_clock_time_ns(router_clock(services->router), read_clocks(netd));
     const struct msg msg = {.tag = TAG_cluster_time,
@@ -492,11 +438,8 @@ void netd_tick(struct netd *netd)
     find_overloads(netd, now);
     find_faults(netd); /* before clients_tick ends a pause in accepting */
     cluster_tick(services->cluster, services->stats.commands, netd->clients.accounts.hash);
-    if (netd->wanted_format > netd->services.formats.ready)
-        ask_for_format(netd, now);
-    formats_tick(&netd->services.formats);
+    formats_update(&netd->services.formats, now);
     tell_time(netd, now);
-    positions_tick(&netd->services.positions, now);
     subscriptions_tick(services->hubs, now);
     hubs_tick(services->hubs, now);
     order_tick(&netd->services.order, now);
@@ -539,18 +482,6 @@ static void find_faults(struct netd *netd)
         cluster_find_faults(netd->services.cluster, &netd->faults);
 }
 
-/* No command asks for the formats that keys need. They wait until all nodes know them, and rules
- * don't wait for runs. */
-static void ask_for_format(struct netd *netd, uint64_t now_ms)
-{
-    struct formats *formats = &netd->services.formats;
-    struct buf why = {0};
-    const enum format_answer answer = formats_ask(formats, netd->wanted_format, now_ms, &why);
-    if (answer == FORMAT_REFUSED && netd->has_rules)
-        (void)formats_ask(formats, DATA_FORMAT_DELETION, now_ms, &why);
-    buf_release(&why);
-}
-
 /* Calls leave before replies are written: the buckets can work meanwhile. */
 uint64_t netd_end_turn(struct netd *netd)
 {
@@ -564,7 +495,6 @@ uint64_t netd_end_turn(struct netd *netd)
         bool room = router_take_room_made(netd->services.router);
         room |= coordinator_take_room_made(netd->services.coordinator);
         room |= formats_take_news(&netd->services.formats);
-        room |= positions_take_news(&netd->services.positions);
         struct client *dirty = clients_process(clients, room);
         send_calls(netd);
         clients_write(clients, dirty);

@@ -31,14 +31,8 @@ struct netd {
     struct {
         struct order_waiter waiter;
         struct store_end end;
-    } heads;                /* that show whether the store is new */
-    struct {
-        struct order_waiter waiter;
-        struct store_end end;
         uint64_t req_id;
     } position;             /* that the supervisor has asked for last */
-    bool has_rules;         /* deletion.rules */
-    uint64_t wanted_format; /* that the configuration needs */
     uint64_t tell_time_at_ms; /* to the local buckets */
     uint64_t stop_at_ms;    /* loop time: leave, whatever is in flight */
     bool has_stopped;       /* its process is to end */

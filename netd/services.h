@@ -3,7 +3,7 @@
 
 #include "netd/clients/clients.h"
 #include "netd/cluster/activity.h"
-#include "netd/cluster/positions.h"
+#include "netd/cluster/formats.h"
 #include "netd/cluster/relay.h"
 #include "netd/env/env.h"
 #include "netd/order/order.h"
@@ -45,7 +45,6 @@ struct services {
     struct coordinator *coordinator;
     struct cluster *cluster;
     struct formats formats;
-    struct positions positions;
     struct order order;
     struct hubs *hubs;
     struct lines lines;

@@ -288,18 +288,14 @@ size_t filter_bytes(const struct filter *filter)
     return filter != NULL ? size_of(filter, filter->packed) : 0;
 }
 
+/* The key comes late, because it may take a SHA-1. */
 bool filter_passes(const struct filter *filter, const struct filter_event *event)
-{
-    return filter_fits(filter, event) && !hides_deletion(filter, event->stream, event->name);
-}
-
-/* The key comes last, because it may take a SHA-1. */
-bool filter_fits(const struct filter *filter, const struct filter_event *event)
 {
     return is_among(filter->names, filter->name_count, event->name) &&
            (filter->pattern_count == 0 || matches(filter, event->stream)) &&
            (filter->item_count == 0 || matches_an_item(filter, event)) &&
-           (!filter->has_key || has_key(filter, event));
+           (!filter->has_key || has_key(filter, event)) &&
+           !hides_deletion(filter, event->stream, event->name);
 }
 
 /* Whether the event is a record of the deletion log that the filter hasn't asked for. A user's

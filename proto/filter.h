@@ -11,10 +11,9 @@
  * use the same event types.
  *
  * Messages carry a filter as a list of filter_word records. An empty list selects all events, and
- * yields a NULL filter, which must not be given to filter_passes, filter_fits or filter_cost. */
+ * yields a NULL filter, which must not be given to filter_passes or filter_cost. */
 #pragma once
 
-#include "common/data_format.h"
 #include "proto/messages.h"
 
 /* The kinds of filter_word records. */
@@ -78,8 +77,6 @@ void filter_free(struct filter *filter);
 size_t filter_bytes(const struct filter *filter);
 
 bool filter_passes(const struct filter *filter, const struct filter_event *event);
-/* Like filter_passes, but without the rule about `$deletions`, as older replicas apply a filter. */
-bool filter_fits(const struct filter *filter, const struct filter_event *event);
 /* Estimates the time of filter_passes for this event, in nanoseconds. Adversarial patterns may take
  * eight times as long, and ordinary ones take less. */
 uint64_t filter_cost(const struct filter *filter, const struct filter_event *event);
@@ -89,7 +86,7 @@ static inline const struct span *filter_names(const struct filter *filter)
     return filter->names;
 }
 
-/* Whether the filter has a key or items, which need DATA_FORMAT_TAGS. False for NULL. */
+/* Whether the filter has a key or items. False for NULL. */
 static inline bool filter_is_query(const struct filter *filter)
 {
     return filter != NULL && (filter->has_key || filter->item_count > 0);
@@ -98,11 +95,6 @@ static inline bool filter_is_query(const struct filter *filter)
 bool filter_list_is_query(struct span list);
 /* Finds the partition key in a packed list. Returns false if there is none. */
 bool filter_list_key(struct span list, struct uuid *ret_key);
-/* The data format that a node must support to apply this filter. */
-static inline enum data_format filter_list_format(struct span list)
-{
-    return filter_list_is_query(list) ? DATA_FORMAT_TAGS : DATA_FORMAT_FILTERS;
-}
 /* Returns the parts of an event (enum event_part) that filter_passes needs, so that a read must not
  * omit them. Returns 0 for NULL. */
 uint64_t filter_parts(const struct filter *filter);

@@ -31,16 +31,14 @@ struct rec_stored_event {
     struct span extensions; /* proto/extensions.h: those that are content */
 };
 
-/* In a head's flags: 8 bytes with the position stand behind the payload. Only logs of
- * DATA_FORMAT_ORDER have positions, so no older program gets such a record. */
+/* In a head's flags: 8 bytes with the position stand behind the payload. */
 #define STORED_POSITION 1u
 /* The next 7 bits are its transaction_events. All set: 4 bytes with the number stand behind the
- * position. Without a position they can't, for the same reason: so many events are then unknown. */
+ * position. Without a position they can't, so many events are then unknown. */
 #define STORED_COUNT_SHIFT 1u
 #define STORED_COUNT_LONG  127u
-/* The other 24 bits are the length of its tags, which end the record. Only logs of DATA_FORMAT_TAGS
- * have any. Extensions count as a part of them, and come first: a 0, which no tag has, their length
- * as u16, and their bytes. Only logs of DATA_FORMAT_WORKERS have any. */
+/* The other 24 bits are the length of its tags, which end the record. Extensions count as a part
+ * of them, and come first: a 0, which no tag has, their length as u16, and their bytes. */
 #define STORED_TAGS_SHIFT      8u
 #define STORED_EXTENSIONS_HEAD 3u
 _Static_assert(EVENT_TAGS_BYTES_MAX + STORED_EXTENSIONS_HEAD + UINT16_MAX <= UINT32_MAX >>

@@ -80,6 +80,7 @@ ROOMS = {
     "bucketd/readonly": "bucketd/core/env.h bucketd/core/log",
 
     "supervisor/node": "bucketd/core/log bucketd/disk_posix.h proto/client/control.h",
+    "supervisor/node/upgrade.c": "bucketd/core/groups/file.h bucketd/core/log bucketd/disk_posix.h",
     "supervisor/node/live_files.c": "archived/storage/access.h netd/clients/users_file.h netd/commands/act_table.h"
                                     " netd/tls/certificate.h",
     "supervisor/files": "supervisor/node bucketd/core/env.h bucketd/core/groups bucketd/core/index bucketd/core/log"

@@ -212,10 +212,8 @@ void cycles_on_position(struct cycles *cycles, const struct msg_position_reply *
                         int64_t now_ms)
 {
     ASSERT(cycles->next == CYCLE_ASK_POSITION);
-    if (reply != NULL) {
-        cycles->are_positions_off = reply->are_off;
+    if (reply != NULL)
         cycles->position = reply->position;
-    }
     cycles->position_ms = now_ms;
     cycles->highest_position = max_u64(cycles->highest_position, cycles->position);
     if (cycles->stop.phase == STOP_CUTTING)
@@ -287,7 +285,6 @@ void cycles_on_cluster(struct cycles *cycles, const struct msg_cluster_reply *re
         stop_on_cycle(&cycles->stop,
                       &(struct stop_facts){.cluster = reply,
                                            .bucket_count = cycles->config.bucket_count,
-                                           .are_positions_off = cycles->are_positions_off,
                                            .last_position = cycles->last_position,
                                            .has_own_entries = has_own_entries(cycles)});
     end_cycle(cycles, cycles->position != 0, now_ms);

@@ -54,7 +54,6 @@ struct cycles {
     /* The supervisor's last answers. */
     bool is_waiting; /* The node is empty, and asks whether the prefix is empty too. */
     uint64_t generation, format;
-    bool are_positions_off;
     enum archive_prefix prefix;
     /* the cut that another node's stop waits for, or 0; the last position in this node's logs */
     uint64_t wanted_position, last_position;

@@ -57,7 +57,7 @@ static void look_at_cluster(struct stop *stop, const struct stop_facts *facts)
 {
     struct rec_archive_stop *status = &stop->status;
     status->cut = UINT64_MAX;
-    status->obstacle = facts->are_positions_off ? STOP_OBSTACLE_POSITIONS : STOP_OBSTACLE_NONE;
+    status->obstacle = STOP_OBSTACLE_NONE;
     for (uint32_t i = 0; i < facts->bucket_count; i++) {
         const struct voters voters = count_voters(facts->cluster, i);
         struct rec_shipped_bucket shipped = {0};

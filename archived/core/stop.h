@@ -29,7 +29,6 @@ struct stop {
 struct stop_facts {
     const struct msg_cluster_reply *cluster; /* NULL if netd didn't answer */
     uint32_t bucket_count;
-    bool are_positions_off;
     uint64_t last_position; /* the last one in the node's logs; UINT64_MAX if unknown */
     bool has_own_entries;   /* The archive has the entries of the buckets that the node leads. */
 };

@@ -17,7 +17,6 @@
 #include "archived/tools/rebuild.h"
 #include "archived/tools/tools.h"
 #include "common/cli/progress.h"
-#include "common/data_format.h"
 #include "common/datadir_write.h"
 #include "common/layout.h"
 
@@ -152,8 +151,8 @@ static bool find_cut(struct unpacking *unpacking)
     if (cut == 0 || cut == UINT64_MAX) {
         fprintf(stderr,
                 "sierradb: %s has no consistent cut of bucket %" PRIu32
-                ": positions are off, or its first upload wasn't finished. --all restores every "
-                "entry that it has\n",
+                ": its events have no positions, or its first upload wasn't finished. --all "
+                "restores every entry that it has\n",
                 archive_name(archive).text, lowest);
         return false;
     }
@@ -372,7 +371,8 @@ static bool write_json(const struct unpacking *unpacking, const char *name, json
 static bool write_meta(const struct unpacking *unpacking)
 {
     const struct object_head *head = &unpacking->archive->head;
-    uint64_t format = max_u64(head->data_format, DATA_FORMAT_FIRST);
+    uint64_t format = max_u64(head->data_format, 1);
+    const bool may_be_split = unpacking->archive->generation != GENERATION_INITIAL;
     json_t *logs = json_array();
     char id[UUID_TEXT_LEN];
     uuid_format(&head->cluster_id, id);
@@ -382,10 +382,10 @@ static bool write_meta(const struct unpacking *unpacking)
             format, unpacking->buckets != NULL ? unpacking->buckets[i].provenance.data_format : 0);
     }
     return write_json(unpacking, "meta.json",
-                      json_pack("{s:I, s:s, s:s%, s:{s:i}, s:{s:i}, s:{s:i, s:i}, s:{s:i}, s:o}",
-                                "format", (json_int_t)format, "version",
-                                data_format_version((unsigned)format), "cluster_id", id, sizeof id,
-                                "bucket", "count", (int)head->bucket_count, "partition", "count",
+                      json_pack("{s:I, s:b, s:s%, s:{s:i}, s:{s:i}, s:{s:i, s:i}, s:{s:i}, s:o}",
+                                "format", (json_int_t)format, "was_split", may_be_split,
+                                "cluster_id", id, sizeof id, "bucket", "count",
+                                (int)head->bucket_count, "partition", "count",
                                 (int)head->partition_count, "node", "count", 1, "index", 0,
                                 "replication", "factor", 1, "logs", logs));
 }

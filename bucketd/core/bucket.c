@@ -214,9 +214,8 @@ static void init_groups(struct bucket *bucket)
 {
     const struct bucket_config *config = &bucket->config;
     struct consumers *groups = &bucket->consumers;
-    ledger_init(&bucket->ledger, bucket->env, bucket->wal, config->may_have_groups);
+    ledger_init(&bucket->ledger, bucket->env, bucket->wal);
     bucket->ledger.hash_seed = bucket->hash_seed;
-    bucket->ledger.may_have_timers = config->may_have_timers;
     bucket->ledger.timers.defers_from = or_default(config->timers_per_turn, TIMERS_PER_TURN);
     groups->events = &bucket->events;
     groups->ledger = &bucket->ledger;

@@ -38,7 +38,6 @@ struct bucket_config {
     uint64_t read_files, read_jobs;
     /* Consumer groups: the keys groups.* of the configuration. */
     uint64_t lease_ns, deliveries_max, pending_max;
-    bool may_have_groups, may_have_timers; /* the data's format allows that the log has some */
     /* Deletions: the keys deletion.* of the configuration; 0: their defaults. */
     uint64_t erase_within_ns, erase_bytes_per_s;
     uint64_t timers_max;          /* 0: TIMERS_MAX */
@@ -47,8 +46,7 @@ struct bucket_config {
     uint64_t erasures_max;        /* that may wait; 0: ERASURES_DEFAULT */
     struct retention_rules rules; /* their text must outlive the bucket */
     bool clients_may_delete;      /* deletion.streams names some streams */
-    bool may_have_deletions;      /* as for groups; later: bucket_allow_deletions */
-    /* Sorted runs (runs/jobs.h); later: bucket_set_run_content. The numbers: 0 for the usual. */
+    /* Sorted runs (runs/jobs.h). The numbers: 0 for the usual. */
     enum run_content run_content;
     uint64_t run_file_bytes, merge_bytes_per_s;
 
@@ -158,13 +156,6 @@ struct file *bucket_newest_file(const struct bucket *bucket, struct end_record *
 /* This copy isn't wanted, the others do without it, and its files are removed: the process ends. */
 bool bucket_is_released(const struct bucket *bucket);
 
-/* The data's format allows deletions from now on, so rules apply. */
-void bucket_allow_deletions(struct bucket *bucket);
-/* The data's format allows timers from now on, so a lost ledger may hide some. */
-void bucket_allow_timers(struct bucket *bucket);
-
-/* The data's format allows other runs from now on. */
-void bucket_set_run_content(struct bucket *bucket, enum run_content content);
 /* Updates the report of the bucket's background work, and returns true if that has changed. The
  * supervisor replies with its shares of the node's budgets (merges/pace.h, common/budget.h). */
 bool bucket_update_working(const struct bucket *bucket, struct msg_working *working);

@@ -1,10 +1,16 @@
 /* Connects a bucket with its deletions (deletion/), and with compaction (repair/reclaim.h).
  *
- * A start reads how far compaction has come, if that record fits the log and its files. It removes
- * a half-written segment, and loads the deletions that still wait. Each turn then retries a failed
- * load, applies the retention policies, and advances compaction, which is told if the log awaits a
- * repair. All of this is skipped until `deletions.possible` is set: by the data format, by finding
- * compaction's progress file, or by an entry that deletes or trims. */
+ * A start does this:
+ * 1. It reads how far compaction has come (segments/erased). That record is believed only if it was
+ *    made for this log and these files. Otherwise all deletions are looked at again.
+ * 2. It removes a half-written segment, which may hold erased content.
+ * 3. It loads the deletions that still wait for compaction.
+ *
+ * Each turn then retries a failed load, applies the retention policies, and advances compaction.
+ *
+ * The rule is that an erasure never counts as done while its content may be in a file. So progress
+ * that is in doubt is forgotten, and none is reported while the log awaits a repair, or has yet to
+ * carry out the erasures that it has inherited from a divided parent. */
 #include "bucketd/core/bucket_internal.h"
 
 #define WITHIN_NS_DEFAULT   (RETENTION_DAY_MS * NS_PER_MS)
@@ -48,30 +54,14 @@ void deleting_init(struct bucket *bucket)
         .on_erased = on_erased,
         .is_whole = is_whole};
     reclaim_init(&bucket->reclaim, &reclaim);
-    if (config->may_have_deletions)
-        bucket_allow_deletions(bucket);
-}
-
-void bucket_allow_deletions(struct bucket *bucket)
-{
-    bucket->deletions.possible = true;
-    bucket->events.rules_apply = bucket->config.rules.count > 0;
-}
-
-void bucket_allow_timers(struct bucket *bucket)
-{
-    bucket->ledger.may_have_timers = true;
 }
 
 void deleting_open(struct bucket *bucket)
 {
     struct deletions *deletions = &bucket->deletions;
     struct env *env = bucket->env;
-    deletions->possible |=
-        erased_read(env->disk, &bucket->wal_config, wal_disk_id(bucket->wal), &deletions->done);
+    (void)erased_read(env->disk, &bucket->wal_config, wal_disk_id(bucket->wal), &deletions->done);
     expiry_init(&bucket->writer, env->ops->now_ns(env));
-    if (!deletions->possible)
-        return;
     bucket->has_noted_any = erased_any_exists(env->disk);
     deletions->has_any |= bucket->has_noted_any;
     const bool is_upgraded = deletions->done.flaw == ERASED_WITHOUT_EVIDENCE;

@@ -82,7 +82,6 @@ static void init(struct division *division)
         ASSERT(child->next.state.next_seq != NULL);
         child->share.config = config;
         child->share.log = (struct share_log){child, last_of, add_short, add_transaction};
-        child->share.marks_erasures = task->marks_erasures;
     }
 }
 
@@ -90,7 +89,6 @@ static void release(struct division *division)
 {
     for (uint32_t i = 0; i < division->task->child_count; i++) {
         struct child *child = &division->children[i];
-        child->own->has_marks = child->share.marked_idx != 0;
         rewrite_release(&child->rewrite);
         free(child->next.state.next_seq);
         share_release(&child->share);
@@ -162,7 +160,7 @@ static enum err divide_entry(struct division *division, const struct wal_entry *
     if (wal_record_read(entry->bytes, &(struct wal_point){0}, &record) != NULL)
         return ERR_CORRUPT;
     division->high = max_u64(division->high, record.position);
-    const bool is_heritage = division->task->marks_erasures && share_is_heritage(entry);
+    const bool is_heritage = share_is_heritage(entry);
     enum err err = ERR_OK;
     for (uint32_t i = 0; err == ERR_OK && i < division->task->child_count; i++) {
         struct child *child = &division->children[i];

@@ -12,7 +12,6 @@ struct division_child {
     struct disk *disk;        /* the child's directory, which has no log yet */
     struct wal_config config; /* bucket_count is a multiple of the parent's */
     uint64_t segments;        /* result: the number of segments written; must start as 0 */
-    bool has_marks;           /* result: the log has got a CHANGE_DIVIDED (split/share.h) */
 };
 
 struct division_task {
@@ -23,7 +22,6 @@ struct division_task {
     uint64_t last_idx;
     struct division_child *children; /* may be a subset of the parent's children */
     uint32_t child_count;
-    bool marks_erasures; /* Each erasure gets a CHANGE_DIVIDED, in every child. */
     /* Reports progress: `bytes` of the parent's files were read since the last call. May be
      * NULL. */
     void (*on_read)(void *ctx, uint64_t bytes);

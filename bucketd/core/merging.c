@@ -76,11 +76,6 @@ void merging_release(struct bucket *bucket)
     runs_release(&bucket->runs);
 }
 
-void bucket_set_run_content(struct bucket *bucket, enum run_content content)
-{
-    run_jobs_set_content(&bucket->run_jobs, content);
-}
-
 /* A compaction keeps all ids, so their tables are merged during it. */
 uint64_t merging_turn(struct bucket *bucket, uint64_t now)
 {

@@ -102,8 +102,6 @@ static void on_repaired(void *ctx, uint64_t segment, struct index *index)
     run_jobs_on_repaired(&bucket->run_jobs, segment);
     (void)table_jobs_drop_erased(&bucket->term_jobs, (uint32_t)segment,
                                  index != NULL ? index_term_count(index) : UINT32_MAX);
-    if (!bucket->deletions.possible)
-        return;
     erased_clear(&bucket->deletions.done);
     deletes_load(&bucket->events);
     reclaim_look_soon(&bucket->reclaim, bucket->env->ops->now_ns(bucket->env));

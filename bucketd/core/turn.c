@@ -133,7 +133,7 @@ static uint64_t do_upkeep(struct bucket *bucket)
     const bool goes_on = !bucket->stopping;
     const bool is_checked = bucket->segments.unchecked == 0; /* see inventory.c */
     uint64_t next = NEVER;
-    if (goes_on && bucket->deletions.possible && is_checked)
+    if (goes_on && is_checked)
         next = deleting_turn(bucket, now);
     if (goes_on && sealed > 0 && bucket->reclaim.phase <= RECLAIM_LEAVE)
         next = min_u64(next, scrub_turn(&bucket->scrub, now, sealed));

@@ -62,7 +62,6 @@ struct request_append {
     bool must_exist; /* XADD's NOMKSTREAM */
     bool several_keys; /* of a transaction: its errors name the stream */
     bool is_link;      /* of a chain: netd/commands/chain.h */
-    uint32_t format; /* that its events need: common/data_format.h; 0: none does */
     uint32_t partition;
     uint32_t tag_count; /* of all its events */
     uint64_t event_count;
@@ -122,7 +121,6 @@ struct request {
         LIST_ENTRY(request) in_inquiry;    /* ESTATUS */
         uint64_t info_sections;            /* INFO */
         uint64_t virtual_keys;             /* EXISTS: those that always do */
-        uint8_t xinfo_subcommand;
         uint8_t deletion_kind; /* enum deletion_kind */
         uint8_t find_what;     /* enum find_what */
     };

@@ -3,14 +3,13 @@
  *
  * No consensus is needed. A change gives one node's entry a new version, and `publish` passes the
  * list to the supervisor, which stores it, and to the other nodes, which merge it entry by entry. A
- * cluster has no list until its first change, which may_change allows only when no node runs a
- * program that is too old for one. A node changes its own entry only after another node has
- * confirmed its list, so that it can't undo what happened while it was unreachable.
+ * cluster has no list until its first change, which may_change allows only when all logs have
+ * begun. A node changes its own entry only after another node has confirmed its list, so that it
+ * can't undo what happened while it was unreachable.
  *
- * Zones and `even` lists, which ask for equal shares on all nodes, each need a newer data format.
  * Functions explain a refusal in `why`, so an empty `why` mostly means success. */
 #include "common/address.h"
-#include "common/data_format.h"
+#include "common/generation.h"
 #include "netd/cluster/internal.h"
 #include "proto/gossip_note.h"
 #include "proto/roster_records.h"
@@ -21,7 +20,7 @@
 static void publish(struct cluster *cluster);
 static bool may_change(struct cluster *cluster, uint64_t but_node, struct buf *why);
 static void begin_list(struct cluster *cluster);
-static bool record_zone(struct cluster *cluster, uint64_t now_ms, struct buf *why);
+static bool record_zone(struct cluster *cluster, struct buf *why);
 static bool has_newest_list(const struct cluster *cluster, struct buf *why);
 static bool all_have_told(const struct cluster *cluster);
 static void make_even(struct cluster *cluster, struct buf *why);
@@ -60,9 +59,9 @@ static void publish(struct cluster *cluster)
 
 /* --- The first change --- */
 
-/* Whether the list may be changed or begun. A first list shuts older programs out, and no bucket of
- * a node with a list begins a new log, so all nodes must be upgraded and all logs begun. An
- * unreachable `but_node` is exempt, because it is being replaced or removed. */
+/* Whether the list may be changed or begun. No bucket of a node with a list begins a new log, so
+ * all nodes must have been heard, and all logs begun. An unreachable `but_node` is exempt, because
+ * it is being replaced or removed. */
 static bool may_change(struct cluster *cluster, uint64_t but_node, struct buf *why)
 {
     if (cluster_is_listed(cluster))
@@ -76,9 +75,6 @@ static bool may_change(struct cluster *cluster, uint64_t but_node, struct buf *w
                        "node %u hasn't been reachable since node %u was started: start it, or use "
                        "`sierradb cluster remove %u`",
                        node, cluster->self, node);
-        else if (info.knows < DATA_FORMAT_GROWTH)
-            buf_printf(why, "node %u runs %.*s: upgrade it first", node, (int)info.version.len,
-                       (const char *)info.version.ptr);
     }
     struct cluster_view view;
     cluster_get_view(cluster, &view);
@@ -92,13 +88,14 @@ static bool may_change(struct cluster *cluster, uint64_t but_node, struct buf *w
 static void begin_list(struct cluster *cluster)
 {
     if (!cluster_is_listed(cluster))
-        roster_add_birth(&cluster->roster, cluster->config.config, cluster->config.format);
+        roster_add_birth(&cluster->roster, cluster->config.config, true);
 }
 
+/* An even list would move the parents of the split that this one is for. */
 bool changes_begin_list(struct cluster *cluster, struct buf *why)
 {
     if (!cluster_is_listed(cluster) && may_change(cluster, NODE_COUNT_MAX, why)) {
-        begin_list(cluster);
+        roster_add_birth(&cluster->roster, cluster->config.config, false);
         publish(cluster);
     }
     return cluster_is_listed(cluster);
@@ -113,7 +110,7 @@ void changes_tell_zone(struct cluster *cluster, uint64_t now_ms)
     why->len = 0;
     if (cluster->stopping || !roster_lacks_zone(&cluster->roster, config))
         return;
-    if (record_zone(cluster, now_ms, why)) {
+    if (record_zone(cluster, why)) {
         log_info(cluster->config.log, "cluster.zone_set", "zone=%s preferred=%d", config->node.zone,
                  config_is_preferred(config));
     } else if (why->len > 0 && !cluster->zone_wait_logged &&
@@ -124,12 +121,10 @@ void changes_tell_zone(struct cluster *cluster, uint64_t now_ms)
     }
 }
 
-/* The format is raised last, because that shuts older programs out. */
-static bool record_zone(struct cluster *cluster, uint64_t now_ms, struct buf *why)
+static bool record_zone(struct cluster *cluster, struct buf *why)
 {
     const struct config *config = cluster->config.config;
-    if (!may_change(cluster, NODE_COUNT_MAX, why) || !has_newest_list(cluster, why) ||
-        formats_ask(cluster->config.formats, DATA_FORMAT_ZONES, now_ms, why) != FORMAT_READY)
+    if (!may_change(cluster, NODE_COUNT_MAX, why) || !has_newest_list(cluster, why))
         return false;
     begin_list(cluster);
     struct roster_entry entry = cluster->roster.entries[cluster->self];
@@ -168,11 +163,11 @@ static bool has_newest_list(const struct cluster *cluster, struct buf *why)
  *
  * A new store gets an even list by itself. A node that starts with an empty disk gossips that the
  * store may be new, until it hears a node that doesn't say so. If it hears all nodes say so, the
- * store is new, whatever clients have stored meanwhile. Older programs never say it. Nor does a
- * node that has replaced one of an existing store, once it has met the others, so even replacing
- * all nodes in turn moves nothing. */
+ * store is new, whatever clients have stored meanwhile. A node that has replaced one of an existing
+ * store doesn't say so once it has met the others, so even replacing all nodes in turn moves
+ * nothing. */
 
-void changes_place_new_store(struct cluster *cluster, uint64_t now_ms)
+void changes_place_new_store(struct cluster *cluster)
 {
     if (cluster->newness == NEWNESS_POSSIBLE && !cluster->config.is_unborn &&
         all_have_told(cluster))
@@ -180,8 +175,7 @@ void changes_place_new_store(struct cluster *cluster, uint64_t now_ms)
     if (cluster->newness != NEWNESS_CERTAIN || cluster->stopping)
         return;
     struct buf why = {0};
-    if (formats_ask(cluster->config.formats, DATA_FORMAT_EVEN, now_ms, &why) == FORMAT_READY &&
-        cluster_awaits_even_list(cluster) && has_newest_list(cluster, &why))
+    if (cluster_awaits_even_list(cluster) && has_newest_list(cluster, &why))
         make_even(cluster, &why);
     buf_release(&why);
 }
@@ -196,12 +190,9 @@ static bool all_have_told(const struct cluster *cluster)
     return true;
 }
 
-/* Each supervisor raises its format when it stores the list, so nobody need wait for that. */
 static void make_even(struct cluster *cluster, struct buf *why)
 {
-    const uint64_t now_ms = netd_env_ms(cluster->config.env);
-    if (cluster->roster.is_even || !may_change(cluster, NODE_COUNT_MAX, why) ||
-        formats_ask(cluster->config.formats, DATA_FORMAT_EVEN, now_ms, why) == FORMAT_REFUSED)
+    if (cluster->roster.is_even || !may_change(cluster, NODE_COUNT_MAX, why))
         return;
     begin_list(cluster);
     cluster->roster.is_even = true;
@@ -291,9 +282,6 @@ void changes_on_join(void *ctx, const struct msg_join_req *request, const char *
         reply.again = !may_change(cluster, request->node, &why);
     if (why.len == 0) {
         begin_list(cluster);
-        /* Older programs may still be there. The new node tells its zone when they aren't. */
-        if (cluster->config.format < DATA_FORMAT_ZONES && !roster_is_zoned(&cluster->roster))
-            roster_set_zone(&entry, span_str(""), false);
         roster_change(&cluster->roster, (uint32_t)request->node, entry);
         complete_addresses(cluster, request->reached);
         log_info(cluster->config.log, "cluster.node_joins", "node=%lu address=%s", request->node,
@@ -303,7 +291,7 @@ void changes_on_join(void *ctx, const struct msg_join_req *request, const char *
         reply = (struct msg_join_reply){
             .nodes = buf_span(&nodes),
             .cluster_id = cluster->config.cluster_id,
-            .format = max_u64(cluster->config.format, DATA_FORMAT_GROWTH),
+            .format = cluster->config.format,
             .node_count = config->node.count,
             .bucket_count = config->bucket.count,
             .partition_count = config->partition.count,
@@ -341,9 +329,9 @@ static bool read_entry(const struct msg_join_req *request, const char *ip,
 static bool fits(const struct cluster *cluster, const struct msg_join_req *request, struct buf *why)
 {
     const struct config *config = cluster->config.config;
-    /* Settings with the bucket count from before a split keep working. */
-    const bool is_outgrown =
-        cluster->config.format >= DATA_FORMAT_SPLIT && request->bucket_count < config->bucket.count;
+    /* Settings with the bucket count from before a split keep working, also after a restore. */
+    const bool is_outgrown = cluster_generation(cluster) != GENERATION_INITIAL &&
+                             request->bucket_count < config->bucket.count;
     const struct {
         const char *name;
         uint64_t given, here;

@@ -146,7 +146,7 @@ void changes_take(struct cluster *cluster, struct span records);
 /* Keeps this node's entry as node.zone and cluster.leader_zone have it. At each tick. */
 void changes_tell_zone(struct cluster *cluster, uint64_t now_ms);
 /* Finds out whether the store is new, and then makes its placement even. At each tick. */
-void changes_place_new_store(struct cluster *cluster, uint64_t now_ms);
+void changes_place_new_store(struct cluster *cluster);
 /* Begins the list, unless there is one. False: `why` says what prevents that. */
 bool changes_begin_list(struct cluster *cluster, struct buf *why);
 /* Answers the supervisor. */

@@ -12,7 +12,6 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "netd/cluster/internal.h"
 
 #define HOLD_MS 300U
@@ -240,8 +239,7 @@ static void tell_wanted(const struct cluster *cluster, uint32_t bucket)
 {
     const struct moves *moves = &cluster->moves;
     struct buf *out = links_outbox(cluster->config.links, bucket, false);
-    /* Older programs must refuse the directory before a copy moves. */
-    if (out == NULL || cluster->config.format < DATA_FORMAT_GROWTH)
+    if (out == NULL)
         return;
     struct buf nodes = {0};
     for (uint32_t i = 0; i < moves->wanted[bucket].count; i++)

@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "netd/cluster/internal.h"
 #include "proto/archive.h"
 #include "proto/roster_records.h"
@@ -229,6 +228,8 @@ static void on_node(void *ctx, uint32_t node, uint64_t boot, bool alive)
     if (!alive)
         node_clock_on_silence(router_clock(cluster->config.router), node,
                               cluster_read_clocks(cluster));
+    else
+        formats_update(cluster->config.formats, netd_env_ms(cluster->config.env));
     router_node_state(cluster->config.router, node, alive);
     ranks_on_node(&cluster->moves.ranks, node, alive);
     cluster->moves.stale = true;
@@ -468,10 +469,7 @@ void cluster_on_bucket_ended(struct cluster *cluster, uint32_t bucket, uint64_t 
 
 void cluster_on_format(struct cluster *cluster, uint64_t format)
 {
-    bool first = cluster->config.format < DATA_FORMAT_GROWTH;
     cluster->config.format = max_u64(cluster->config.format, format);
-    if (first && cluster_is_listed(cluster))
-        moves_on_roster(cluster);
 }
 
 void cluster_on_growth(struct cluster *cluster, const struct msg *msg)
@@ -517,7 +515,7 @@ void cluster_tick(struct cluster *cluster, uint64_t commands, uint64_t users)
         cluster->gossip_changed = true;
         report_measure_speed(cluster, now);
     }
-    changes_place_new_store(cluster, now);
+    changes_place_new_store(cluster);
     changes_tell_zone(cluster, now);
     if (cluster_is_listed(cluster))
         moves_tick(cluster, now);

@@ -23,7 +23,7 @@ struct cluster_config {
     struct router *router;
     const struct faults *faults;       /* of this node; the caller keeps them up to date */
     const struct overloads *overloads; /* these, too */
-    struct formats *formats;           /* ready by the first cluster_tick */
+    struct formats *formats;           /* ready by the first session */
     struct uuid cluster_id;
     uint64_t generation; /* common/generation.h */
     uint64_t boot;       /* of this netd */

@@ -12,13 +12,13 @@
 
 #include "common/generation.h"
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "netd/cluster/internal.h"
 
 #define OFFER_EVERY_MS 1000U
 /* A round ends much sooner, also if bucket 0 has to elect a leader meanwhile. */
 #define STUCK_MS 10000U
 
+static bool is_empty_newcomer(const struct cluster *cluster);
 static uint64_t find_fence(const struct cluster *cluster);
 static void hear_plan(struct cluster *cluster, const struct msg_split_plan *plan);
 static bool is_of_this_store(const struct cluster *cluster, const struct msg_split_plan *plan);
@@ -100,9 +100,10 @@ void split_on_gossip(struct cluster *cluster, uint32_t node, struct span records
 
 /* Nodes with different bucket counts have no session, so a node that has missed the switch learns
  * of it here. The node obeys only if it has taken part in the split: that began in its own
- * generation, and raised its data format. Id and generation alone prove nothing, since all new
+ * generation, and it has stored a plan. Id and generation alone prove nothing, since all new
  * clusters of one name have the same. So neither such a cluster nor a store that was restored into
- * more buckets can make anybody delete data. The supervisor decides for a node without data. */
+ * more buckets can make anybody delete data. A node that has joined, and holds no replica yet, has
+ * nothing to lose. The supervisor decides for any other node without data. */
 void split_on_refused(void *ctx, const struct msg_peer_hello *hello)
 {
     struct cluster *cluster = ctx;
@@ -116,12 +117,20 @@ void split_on_refused(void *ctx, const struct msg_peer_hello *hello)
         msg_pack_peer_hello(cluster->config.supervisor_outbox(cluster->config.ctx), hello);
     /* The hello has its parents' generation plus 1, and 0 if its store was never split. */
     const bool has_taken_part =
-        cluster->config.format >= DATA_FORMAT_SPLIT &&
+        (cluster->split.stored.packed.len > 0 || is_empty_newcomer(cluster)) &&
         (generation == GENERATION_NONE || hello->parent_generation == generation + 1);
     if (hello->parent_generation != 0 && has_taken_part &&
         uuid_equal(&hello->log_id, &cluster->config.cluster_id) && split_plan_is_valid(&plan) &&
         hello->partition_count == cluster->config.config->partition.count)
         offer(cluster, &plan);
+}
+
+static bool is_empty_newcomer(const struct cluster *cluster)
+{
+    bool is_empty = cluster->config.directory != 0;
+    for (uint32_t bucket = 0; bucket < cluster->bucket_count; bucket++)
+        is_empty &= !cluster->locals[bucket].held;
+    return is_empty;
 }
 
 void split_update(struct cluster *cluster)

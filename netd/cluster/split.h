@@ -78,7 +78,6 @@ struct split {
     struct split_call command;
     struct msg_change_req request; /* the operator's; its req_id is 0 if there is none */
     uint64_t request_ms;           /* when it arrived */
-    bool is_checked;               /* the members have passed its checks */
 };
 
 /* The combined progress of the open plan's nodes. */
@@ -135,5 +134,5 @@ void rounds_submit(struct split_call *call, enum split_change change,
 /* --- split_requests.c --- */
 /* Takes NODE_BUCKETS or NODE_CANCEL_BUCKETS. The supervisor gets its answer now or later. */
 void split_on_request(struct cluster *cluster, const struct msg_change_req *request);
-/* Call it at each tick, since a request may have to wait for the data format. */
+/* Call it at each tick, since a request may have to wait for a leader or a note. */
 void split_retry_request(struct cluster *cluster);

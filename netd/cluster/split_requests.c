@@ -2,8 +2,7 @@
  *
  * 1. It checks the count, the members, the leaders, and the archive settings and free disk space in
  *    each node's gossiped note. It waits for an election, and for the note of a new netd.
- * 2. It begins the cluster's membership list, and raises the data format. Both prevent a downgrade,
- *    so they follow all checks. Until the nodes have raised theirs, each tick repeats the request.
+ * 2. It begins the cluster's membership list, if there is none.
  * 3. It has bucket 0 commit the plan, and then answers.
  *
  * --cancel has bucket 0 commit the end of the open plan instead. A request for the count of a plan
@@ -12,7 +11,6 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "common/generation.h"
 #include "netd/cluster/internal.h"
 #include "proto/gossip_note.h"
@@ -20,7 +18,7 @@
 #define COMMIT_MS 15000U
 /* A request that couldn't reach bucket 0 is sent again, until it has waited this long. */
 #define RESEND_MS 10000U
-/* That wait is bounded: a quorum may be lost, a supervisor hang, or an old version send no note. */
+/* That wait is bounded: a quorum may be lost, or a supervisor hang. */
 #define SETTLE_MS 5000U
 /* A child needs so many tenths of its share of the log, for its indexes and merges too. Sorted runs
  * that hold the events need more. */
@@ -55,7 +53,6 @@ void split_on_request(struct cluster *cluster, const struct msg_change_req *requ
     }
     split->request = *request;
     split->request_ms = netd_env_ms(cluster->config.env);
-    split->is_checked = false;
     split->command.cluster = cluster;
     split->command.call.done = on_committed;
     split_retry_request(cluster);
@@ -112,23 +109,14 @@ static void cancel(struct cluster *cluster, struct msg_split_plan plan, struct b
                         "`sierradb cluster status`");
 }
 
-/* If this returns false without a reason, it waits for a leader, a note or the new format. The
- * members are checked only until they pass. The next steps disturb them for a moment: with one
- * replica per bucket, a first list ends the sessions between the nodes. */
+/* If this returns false without a reason, it waits for a leader or a note. */
 static bool may_begin(struct cluster *cluster, uint64_t children, struct buf *why)
 {
     const struct config *config = cluster->config.config;
-    struct split *split = &cluster->split;
     if (!split_check_count(children, cluster->bucket_count, config->partition.count, why))
         return false;
-    split->is_checked = split->is_checked || check_members(cluster, (uint32_t)children, why);
-    const uint64_t now_ms = netd_env_ms(cluster->config.env);
-    /* The list begins before the format rises. Otherwise it would have even placement at once, and
-     * the parents would move. */
-    return split->is_checked &&
-           formats_are_known(cluster->config.formats, DATA_FORMAT_SPLIT, why) &&
-           (cluster->peers == NULL || changes_begin_list(cluster, why)) &&
-           formats_ask(cluster->config.formats, DATA_FORMAT_SPLIT, now_ms, why) == FORMAT_READY;
+    return check_members(cluster, (uint32_t)children, why) &&
+           (cluster->peers == NULL || changes_begin_list(cluster, why));
 }
 
 static bool check_members(struct cluster *cluster, uint32_t children, struct buf *why)
@@ -304,7 +292,7 @@ static struct placement *place(const struct cluster *cluster, uint32_t count, bo
     enum placement_rank ranks[NODE_COUNT_MAX];
     struct roster bootstrap = {0};
     if (!is_listed)
-        roster_add_birth(&bootstrap, config, cluster->config.format);
+        roster_add_birth(&bootstrap, config, false);
     struct roster roster = is_listed ? cluster->roster : bootstrap;
     roster.is_even |= is_switched;
     for (uint32_t node = 0; node < roster.count; node++)

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "common/event_tags.h"
 #include "common/json_quote.h"
 #include "common/limits.h"
@@ -149,7 +148,6 @@ static void take_placeholder(struct request *request, struct append_args *event)
         return;
     event->is_placeholder = true;
     event->metadata = span_str(DELETION_PLACEHOLDER_METADATA);
-    append_need_format(request, DATA_FORMAT_DELETION);
 }
 
 /* For the event that is added next. */
@@ -161,7 +159,6 @@ static void add_trim(struct request *request, const struct trim_args *trim)
                                                      .number = trim->number,
                                                      .approximate = trim->approximate,
                                                      .flags = trim->acked ? DELETION_ACKED : 0});
-    append_need_format(request, trim->acked ? DATA_FORMAT_WORKERS : DATA_FORMAT_DELETION);
 }
 
 /* Once for each reason: a client that does this does it with every append. */
@@ -193,10 +190,8 @@ static enum handled add_event(struct request *request, const struct append_args 
         handled = add_tags(request, event->tags, error);
     const bool is_schedule = (event->given & (OPTION_DELAY | OPTION_DUE)) != 0;
     services->extensions.len = 0;
-    if (event->command.request_hash != 0) {
+    if (event->command.request_hash != 0)
         extensions_add_command(&services->extensions, &event->command);
-        append_need_format(request, DATA_FORMAT_COMMITS);
-    }
     if (handled == HANDLED_LATER && is_schedule)
         handled = make_schedule(request, event, error);
     if (handled != HANDLED_LATER)
@@ -219,8 +214,6 @@ static enum handled add_event(struct request *request, const struct append_args 
             .other_id = event->other_id,
         });
     request->append.event_count++;
-    if (event->stream.len > STREAM_SHORT_LEN_MAX)
-        append_need_format(request, DATA_FORMAT_LONG_NAMES);
     request->append.given_key |= event->key_in_name || (event->given & OPTION_PARTITION_KEY) != 0;
     return request->bytes.len <= services->config->append.max_transaction_bytes
                ? HANDLED_LATER
@@ -233,7 +226,6 @@ static enum handled add_tags(struct request *request, struct span tags, struct b
     uint32_t count;
     if (!event_tags_check(tags, &count, error))
         return HANDLED_FAILED;
-    append_need_format(request, DATA_FORMAT_TAGS);
     request->append.tag_count += count;
     if (request->append.tag_count <= TRANSACTION_TAGS_MAX)
         return HANDLED_LATER;
@@ -255,7 +247,6 @@ static enum handled make_schedule(struct request *request, const struct append_a
              policy_refuse_due(request, event->due_ms, error) != HANDLED_LATER)
         return HANDLED_FAILED;
     extensions_add_schedule(&services->extensions, &schedule);
-    append_need_format(request, DATA_FORMAT_WORKERS);
     return HANDLED_LATER;
 }
 
@@ -321,56 +312,18 @@ enum handled append_check(struct request *request)
     const uint32_t partition =
         uuid_hash(&request->append.partition_key) % services->config->partition.count;
     request->append.partition = partition;
-    const enum handled handled = append_check_partition(request, partition);
-    if (handled != HANDLED_LATER)
-        return handled;
+    if (!append_has_room(services, partition))
+        return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
     if (request->append.given_id && request->append.event_count > 1 &&
         !ids_differ(request, &services->error))
         return HANDLED_FAILED;
-    return request->append.format == 0 ? HANDLED_LATER
-                                       : append_check_format(request, request->append.format);
-}
-
-enum handled append_check_partition(struct request *request, uint32_t partition)
-{
-    struct services *services = request->services;
-    if (!append_has_room(services, partition))
-        return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
-    if (!positions_refuse_append(&services->positions,
-                                 bucket_of(partition, services->config->bucket.count)))
-        return HANDLED_LATER;
-    buf_printf(&services->error, "no quorum for partition %u", partition);
-    if (router_awaits_restore(services->router))
-        buf_printf(&services->error, ": " ROUTER_AWAITS_RESTORE);
-    request_error(request, err_code(ERR_NO_QUORUM), buf_span(&services->error));
-    return HANDLED_DONE;
+    return HANDLED_LATER;
 }
 
 bool append_has_room(struct services *services, uint32_t partition)
 {
-    return (positions_admit_append(&services->positions, services_now_ms(services)) ||
-            router_awaits_restore(services->router)) &&
+    return !services->formats.appends_wait &&
            router_has_room(services->router, bucket_of(partition, services->config->bucket.count));
-}
-
-enum handled append_check_format(struct request *request, uint32_t format)
-{
-    struct services *services = request->services;
-    switch (formats_ask(&services->formats, format, services_now_ms(services), &services->error)) {
-    case FORMAT_READY:
-        return HANDLED_LATER;
-    case FORMAT_WAIT:
-        if (!router_awaits_restore(services->router))
-            return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
-        break;
-    case FORMAT_REFUSED:
-        break;
-    }
-    if (router_awaits_restore(services->router))
-        return command_refuse(request, "TRYAGAIN", ROUTER_AWAITS_RESTORE);
-    request_error(request, err_code(format >= DATA_FORMAT_COMMITS ? ERR_UPGRADE : ERR_BUSY),
-                  buf_span(&services->error));
-    return HANDLED_DONE;
 }
 
 /* A client that has simply gone may never have wanted a reply. */

@@ -1,7 +1,6 @@
 /* Sends the events that append commands have prepared in their request. */
 #pragma once
 
-#include "common/data_format.h"
 #include "netd/commands/command.h"
 
 /* What a transaction demands beside its events' versions, as in append_req. */
@@ -10,12 +9,6 @@ struct append_demands {
     struct span request_id;
 };
 
-/* For append_check. Each format includes those before it. */
-static inline void append_need_format(struct request *request, enum data_format format)
-{
-    if (request->append.format < format)
-        request->append.format = format;
-}
 static inline uint64_t append_writer(const struct request *request)
 {
     return request->append.writer != 0 ? request->append.writer : request->replies->client->id;
@@ -26,13 +19,8 @@ enum handled append_add(struct request *request, const struct append_args *event
 /* HANDLED_LATER: they can be sent. HANDLED_STALL: there is no room, try again later.
  * HANDLED_FAILED: the error's text is in services->error. */
 enum handled append_check(struct request *request);
-/* What append_check asks of a partition. HANDLED_DONE: it is refused. */
-enum handled append_check_partition(struct request *request, uint32_t partition);
 /* False: an append to this partition must stall its client. */
 bool append_has_room(struct services *services, uint32_t partition);
-/* As append_check, for anything that stores what needs this format (common/data_format.h).
- * HANDLED_DONE: it is refused. DATA_FORMAT_ORDER switches positions on. */
-enum handled append_check_format(struct request *request, uint32_t format);
 /* demands: its views are valid until the answer. done: gets the answer, unless the client
  * has left; NULL: the command's own reply is written. */
 void append_send(struct request *request, const struct append_demands *demands,

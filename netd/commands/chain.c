@@ -48,14 +48,8 @@ struct span chain_send(struct request *request, uint32_t bucket)
 /* A link has no other guard, so ERR_CHANGED is about its chain. */
 bool chain_write_refusal(struct request *request, const struct msg_fail_reply *failure)
 {
-    if (!request->append.is_link)
+    if (!request->append.is_link || failure->error != ERR_CHANGED)
         return false;
-    if (failure->error == ERR_CHANGED)
-        request_error(request, "SKIPPED", span_str(skipped));
-    else if (failure->error == ERR_INVALID && span_equal(failure->text, span_str(GUARDS_MALFORMED)))
-        request_error(request, err_code(ERR_UPGRADE),
-                      span_str("this bucket's leader is of a version that doesn't know 'CHAIN'"));
-    else
-        return false;
+    request_error(request, "SKIPPED", span_str(skipped));
     return true;
 }

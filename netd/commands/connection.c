@@ -272,7 +272,7 @@ static void hello_reply(struct client *client, struct request *request)
     resp_bulk_str(out, "num_partitions");
     resp_number(out, services->config->partition.count);
     resp_bulk_str(out, "positions");
-    resp_bulk_str(out, positions_are_on(&services->positions) ? "on" : "off");
+    resp_bulk_str(out, "on");
 }
 
 static enum handled client_setinfo(struct client *client, struct request *request,

@@ -13,7 +13,6 @@
 
 #include <xxhash.h>
 
-#include "common/data_format.h"
 #include "common/json_quote.h"
 #include "netd/commands/append.h"
 #include "netd/commands/args/groups.h"
@@ -32,7 +31,6 @@ static enum handled erase(struct request *request, struct deletion *deletion, st
 static struct args take_keys(struct args *args, uint32_t count);
 static enum handled start(struct request *request, const struct deletion *deletion);
 static enum handled check_keys(struct request *request, const struct deletion *deletion);
-static enum data_format format_of(const struct rec_deletion_ask *ask);
 static void print_payload(const struct request *request, struct buf *out);
 static void prepare(struct lookup *lookup, const struct deletion *deletion, const struct key *key,
                     struct span payload);
@@ -182,7 +180,7 @@ static struct args take_keys(struct args *args, uint32_t count)
 /* All appends enter their queues at once, so that no later one of this client passes them. */
 static enum handled start(struct request *request, const struct deletion *deletion)
 {
-    enum handled handled = check_keys(request, deletion);
+    const enum handled handled = check_keys(request, deletion);
     if (handled != HANDLED_LATER)
         return handled;
     const struct rec_deletion_ask *ask = &deletion->ask;
@@ -190,9 +188,6 @@ static enum handled start(struct request *request, const struct deletion *deleti
         resp_number(request_out(request), 0);
         return HANDLED_DONE;
     }
-    handled = append_check_format(request, format_of(ask));
-    if (handled != HANDLED_LATER)
-        return handled;
     struct args keys = deletion->keys;
     struct key key;
     request->writing = true;
@@ -236,14 +231,6 @@ static enum handled check_keys(struct request *request, const struct deletion *d
         return HANDLED_LATER;
     clients_stall(services->clients, request->replies->client);
     return HANDLED_STALL;
-}
-
-static enum data_format format_of(const struct rec_deletion_ask *ask)
-{
-    if ((ask->flags & DELETION_BOUNDED) != 0)
-        return DATA_FORMAT_COMMITS;
-    return ask->flags != 0 || ask->kind == DELETION_CONFIGURE ? DATA_FORMAT_WORKERS
-                                                              : DATA_FORMAT_DELETION;
 }
 
 /* Writes the payload of the event in `$deletions`, which records who has deleted. */

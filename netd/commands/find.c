@@ -8,12 +8,10 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "common/merge.h"
 #include "common/stream_name.h"
 #include "netd/commands/args/find.h"
 #include "netd/commands/lookup.h"
-#include "netd/commands/order/ordered.h"
 #include "netd/users/user.h"
 #include "proto/filter.h"
 
@@ -72,12 +70,6 @@ static enum handled find(struct request *request, struct args *args, enum find_w
     buf_release(&asked.filter);
     if (!parsed)
         return HANDLED_FAILED;
-    const bool has_tags = filter_list_is_query(buf_span(kept));
-    if (!lookup_nodes_know(request, has_tags ? DATA_FORMAT_TAGS : DATA_FORMAT_FIND))
-        return HANDLED_DONE;
-    enum handled handled = ordered_admit_form(request, &asked.form);
-    if (handled != HANDLED_LATER)
-        return handled;
     request->find_what = (uint8_t)what;
     request->read_ns = 0; /* a search is slow by design, so it isn't timed as a read */
     request->lookup.form = asked.form;

@@ -62,7 +62,7 @@ enum handled cmd_info(struct request *request, struct args *args)
             if (text_is(name, sections[i].name))
                 request->info_sections |= sections[i].bits;
     }
-    if ((request->info_sections & SECTION_GROUPS) == 0 || !group_may_exist(request->services))
+    if ((request->info_sections & SECTION_GROUPS) == 0)
         return find_sections(request);
     request->deadline_ms = services_now_ms(request->services) + INFO_TIMEOUT_MS;
     group_info_section(request, on_groups);
@@ -199,11 +199,10 @@ static void print_server(const struct services *services, const char *mode, stru
         "\r\nredis_mode:%s\r\narch_bits:%zu\r\n"
         "process_id:%d\r\nrun_id:%s\r\ntcp_address:%s\r\nuptime_in_seconds:%lu\r\nuptime_in_"
         "days:%lu\r\n"
-        "bucket_count:%u\r\npartition_count:%u\r\npositions:%s\r\n\r\n",
+        "bucket_count:%u\r\npartition_count:%u\r\npositions:on\r\n\r\n",
         SIERRADB_VERSION, mode, 8 * sizeof(void *), services->env->process_id, services->node_id,
         services->config->network.client_address, uptime, uptime / 86400,
-        services->config->bucket.count, services->config->partition.count,
-        positions_are_on(&services->positions) ? "on" : "off");
+        services->config->bucket.count, services->config->partition.count);
 }
 
 static void print_clients(const struct services *services, struct buf *out)

@@ -56,25 +56,6 @@ void lookup_last(struct lookup *lookup, const struct key *key)
                                                   .stream = span_of(lookup->stream, key->name.len)};
 }
 
-bool lookup_nodes_know(struct request *request, uint32_t format)
-{
-    struct services *services = request->services;
-    if (formats_are_known(&services->formats, format, &services->error))
-        return true;
-    request_error(request, "TRYAGAIN", buf_span(&services->error));
-    return false;
-}
-
-enum handled lookup_demand_upgrade(struct request *request, uint32_t format)
-{
-    struct services *services = request->services;
-    if (format <= services->formats.ready ||
-        formats_are_known(&services->formats, format, &services->error))
-        return HANDLED_LATER;
-    request_error(request, err_code(ERR_UPGRADE), buf_span(&services->error));
-    return HANDLED_DONE;
-}
-
 /* Its client has all answers before this one, and its request those of the lookups before it. */
 static bool is_next(struct call *call)
 {

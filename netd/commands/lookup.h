@@ -11,13 +11,6 @@ void lookup_events(struct lookup *lookup, const struct key *key, uint64_t from, 
 /* A stream's last version, or a partition's last sequence: a number_reply. */
 void lookup_last(struct lookup *lookup, const struct key *key);
 
-/* For what stores nothing, but only nodes of this data format understand. False: some node doesn't,
- * and the error is written. */
-bool lookup_nodes_know(struct request *request, uint32_t format);
-/* The same with -UPGRADE, by which a library knows to take its older path. HANDLED_LATER: all do.
- */
-enum handled lookup_demand_upgrade(struct request *request, uint32_t format);
-
 /* --- one --- */
 /* Asks, and calls `done` with the answer; again and again, if `done` wants that. */
 void lookup_send(struct lookup *lookup, void (*done)(struct call *, const struct msg *));

@@ -1,7 +1,6 @@
 /* Refuses appends for a setting's or the clock's sake, at once or after a lookup (policy.h). */
 #include "netd/commands/policy.h"
 
-#include "common/data_format.h"
 #include "netd/commands/needs.h"
 
 static bool defer(struct request *request, const char *code, struct buf *error);
@@ -82,14 +81,10 @@ bool policy_write_refusal(struct request *request, const struct msg_fail_reply *
 }
 
 /* Moves the refusal's text from `error` into the request, which keeps only its first one. Returns
- * false if the refusal is due at once: without ids the request is no retry, and a leader from
- * before DATA_FORMAT_TRANSACTIONS would take the lookup for an append. */
+ * false if the refusal is due at once: without ids the request is no retry. */
 static bool defer(struct request *request, const char *code, struct buf *error)
 {
-    const struct formats *formats = &request->services->formats;
-    if (!request->append.given_id ||
-        (formats->ready < DATA_FORMAT_TRANSACTIONS &&
-         formats_who_knows(formats, DATA_FORMAT_TRANSACTIONS) != KNOWN_BY_ALL))
+    if (!request->append.given_id)
         return false;
     if (!policy_has_deferred(request)) {
         request->append.refusal_code = code;

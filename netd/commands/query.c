@@ -7,7 +7,6 @@
 #include "netd/commands/args/query.h"
 #include "netd/commands/block.h"
 #include "netd/commands/commit/commit.h"
-#include "netd/commands/order/ordered.h"
 #include "netd/commands/range.h"
 
 static enum handled start(struct request *request, const struct equery_args *equery);
@@ -27,17 +26,8 @@ enum handled cmd_equery(struct request *request, struct args *args)
 
 static enum handled start(struct request *request, const struct equery_args *equery)
 {
-    if (!range_set_filter(request, buf_span(&equery->query.filter)))
-        return HANDLED_DONE;
-    /* The page shows a position, whichever fields its events have. */
-    enum handled handled =
-        ordered_admit_form(request, &(struct event_form){.kind = FORM_ORDER_MAP});
-    if (handled == HANDLED_LATER)
-        handled = commit_begin_read(request, &equery->deciding);
-    if (handled != HANDLED_LATER) {
-        lookups_end(request);
-        return handled;
-    }
+    range_set_filter(request, buf_span(&equery->query.filter));
+    commit_begin_read(request, &equery->deciding);
     const struct key key = {.kind = KEY_PARTITION, .partition = equery->query.partition};
     struct lookup *lookup = lookups_new(request, 1);
     if (equery->reverse) /* no event has the position 0 */

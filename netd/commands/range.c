@@ -15,7 +15,6 @@
 
 static void start(struct request *request);
 static void on_chunk(struct call *call, const struct msg *reply);
-static bool refuse_unfiltered(struct request *request, struct span events);
 static bool is_late(const struct request *request);
 static void ask_last(struct lookup *lookup);
 static void begin_behind(struct lookup *lookup, const struct msg *reply);
@@ -47,14 +46,11 @@ static uint64_t fill_trimmed(struct lookup *lookup, uint64_t first);
 static uint64_t pass_to(struct span *events, uint64_t count, uint64_t version);
 static void move_by(struct lookup *lookup, uint64_t count);
 
-bool range_set_filter(struct request *request, struct span list)
+void range_set_filter(struct request *request, struct span list)
 {
-    if (!lookup_nodes_know(request, filter_list_format(list)))
-        return false;
     enum err err = filter_new(list, &request->filter);
     ASSERT(err == ERR_OK); /* the parser knows the same limits */
     request_keep(request, filter_bytes(request->filter));
-    return true;
 }
 
 void range_read(struct request *request, range_begin *begin, range_head *head)
@@ -78,10 +74,8 @@ static void start(struct request *request)
         scan->watermark = UINT64_MAX;
         scan->bytes = min_u64(SCAN_CHUNK_BYTES, bytes_max(request));
         scan->omit = reply_omits(&lookup->form);
-        if (request->filter != NULL) {
+        if (request->filter != NULL)
             scan->filter = request->filter->packed;
-            scan->omit &= ~filter_parts(request->filter); /* refuse_unfiltered looks at them */
-        }
         lookup->found = 0;
         lookup->more = false;
         lookup->body.len = 0;
@@ -114,8 +108,6 @@ static void on_chunk(struct call *call, const struct msg *reply)
         add_part(lookup, chunk);
         return;
     }
-    if (request->filter != NULL && refuse_unfiltered(request, chunk->events))
-        return;
     uint64_t count = min_u64(chunk->count, lookup->remaining);
     if (count > 0)
         block_end(request); /* its time can't run out any more */
@@ -150,25 +142,6 @@ static void on_chunk(struct call *call, const struct msg *reply)
     } else if (!ahead) {
         ask(lookup);
     }
-}
-
-/* A node of an older version may have joined the cluster since the command began. It would take a
- * query for patterns, and find too few events. */
-static bool refuse_unfiltered(struct request *request, struct span events)
-{
-    struct services *services = request->services;
-    struct rec_stored_event event;
-    bool filtered = !filter_is_query(request->filter) ||
-                    formats_who_knows(&services->formats, DATA_FORMAT_TAGS) != KNOWN_NOT_BY_ALL;
-    while (filtered && rec_next_stored_event(&events, &event) == ERR_OK)
-        filtered = filter_fits(request->filter, FILTER_EVENT(&event));
-    if (filtered)
-        return false;
-    lookups_cancel(request);
-    request_fail(request, "TRYAGAIN",
-                 span_str("a node of an older version replied, which doesn't support this "
-                          "filter: upgrade all nodes"));
-    return true;
 }
 
 static bool is_late(const struct request *request)

@@ -10,9 +10,8 @@ typedef void range_begin(struct request *request, struct buf *out, uint32_t foun
 typedef void range_head(struct request *request, struct buf *out, const struct lookup *lookup,
                         uint64_t count);
 
-/* Sets request->filter from a list that the parser has made. False: some node doesn't support it,
- * and the error is written. */
-bool range_set_filter(struct request *request, struct span list);
+/* Sets request->filter from a list that the parser has made. */
+void range_set_filter(struct request *request, struct span list);
 
 /* Reads the request's lookups, which are ranges, each `remaining` events at most, and answers them.
  * With `begin`, ranges without events are left out; without it there is one range.

@@ -87,10 +87,11 @@ enum handled cmd_epscan(struct request *request, struct args *args)
     struct scan_args options = {.form = request->lookup.form};
     enum handled handled = HANDLED_FAILED;
     if (args_partition(args, request->services->config->partition.count, &key.partition) &&
-        args_range(args, "sequence", &options.range) && args_scan_options(args, false, &options))
-        handled = options.filter.len == 0 || range_set_filter(request, buf_span(&options.filter))
-                      ? scan(request, &options, &key)
-                      : HANDLED_DONE;
+        args_range(args, "sequence", &options.range) && args_scan_options(args, false, &options)) {
+        if (options.filter.len > 0)
+            range_set_filter(request, buf_span(&options.filter));
+        handled = scan(request, &options, &key);
+    }
     buf_release(&options.filter);
     return handled;
 }
@@ -98,13 +99,7 @@ enum handled cmd_epscan(struct request *request, struct args *args)
 static enum handled scan(struct request *request, struct scan_args *scan, const struct key *key)
 {
     const struct range_args *range = &scan->range;
-    enum handled handled = ordered_admit_form(request, &scan->form);
-    if (handled == HANDLED_LATER)
-        handled = commit_begin_read(request, &scan->deciding);
-    if (handled != HANDLED_LATER) {
-        lookups_end(request);
-        return handled;
-    }
+    commit_begin_read(request, &scan->deciding);
     struct lookup *lookup = lookups_new(request, 1);
     lookup_events(lookup, key, range->from, range->to, range->reverse, scan->count);
     request->range.then = scan->deciding.wants_state ? commit_answer_state : NULL;

@@ -163,12 +163,7 @@ static void end_events(struct group_work *work)
     work->request->lookup_count = 0;
     work->req.op = GROUP_INFO;
     work->req.flags = GROUP_ALL;
-    /* The bucket is asked only if the data format allows groups. Until then, its node may run a
-     * version without them. */
-    if (group_may_exist(work->request->services))
-        group_ask(work, on_groups);
-    else
-        on_groups(work);
+    group_ask(work, on_groups);
 }
 
 /* --- groups: all those of a stream or a partition are in one bucket --- */

@@ -179,28 +179,18 @@ enum handled cmd_xinfo(struct request *request, struct args *args)
         return command_help(request);
     if (what == INFO_STREAM && args->left > 1)
         return stream_report_start(request, args);
-    /* Before the first group any replica can answer, also one of an older version. */
-    bool has_groups = group_may_exist(request->services);
-    bool of_all = key_parse(args->at->value, partitions(request)).kind == KEY_OF_GROUPS;
-    if (what == INFO_GROUPS && (has_groups || of_all))
+    if (what == INFO_GROUPS)
         return group_info_groups(request, args);
-    if (what == INFO_CONSUMERS && (has_groups || of_all))
+    if (what == INFO_CONSUMERS)
         return group_info_consumers(request, args);
     if (!args_readable_key(args, partitions(request), &key))
         return HANDLED_FAILED;
-    /* The error names both. */
-    if (what == INFO_CONSUMERS)
-        buf_printf(&request->bytes, "No such consumer group '%.*s' for key name '%.*s'",
-                   (int)args->at->value.len, (const char *)args->at->value.ptr, (int)key.text.len,
-                   (const char *)key.text.ptr);
-    struct lookup *lookups = lookups_new(request, has_groups ? 3 : 2);
+    struct lookup *lookups = lookups_new(request, 3);
     lookup_events(&lookups[0], &key, 0, UINT64_MAX, false, 1);
     lookup_events(&lookups[1], &key, UINT64_MAX, 0, true, 1);
     for (unsigned i = 0; i < 2; i++)
         lookups[i].form.kind = (uint8_t)form_of(&key);
-    if (has_groups)
-        count_groups(request, &lookups[2], &key);
-    request->xinfo_subcommand = (uint8_t)what;
+    count_groups(request, &lookups[2], &key);
     lookups_send(request, keep_entry, on_info);
     return HANDLED_LATER;
 }
@@ -240,25 +230,21 @@ static void keep_entry(struct call *call, const struct msg *reply)
 /* A stream_retention, or nothing. */
 static struct span retention_of(const struct request *request)
 {
-    return request->lookup_count > 2 ? buf_span(&request->lookups[2].body) : (struct span){0};
+    return buf_span(&request->lookups[2].body);
 }
 
 static void on_info(struct request *request)
 {
     const struct lookup *first = &request->lookups[0], *last = &request->lookups[1];
-    uint64_t groups = request->lookup_count > 2 ? request->lookups[2].found : 0;
+    uint64_t groups = request->lookups[2].found;
     struct buf *out = request_out(request);
     if (!lookups_succeeded(request, TAG_events_reply))
         ; /* the error is written */
     else if ((first->found == 0 || last->found == 0) && groups == 0 &&
              retention_of(request).len == 0)
         request_error(request, "ERR", span_str("no such key"));
-    else if (request->xinfo_subcommand == INFO_STREAM)
-        write_info(request, out, groups);
-    else if (request->xinfo_subcommand == INFO_GROUPS)
-        resp_array(out, 0); /* there are no groups yet */
     else
-        request_error(request, "NOGROUP", buf_span(&request->bytes));
+        write_info(request, out, groups);
     lookups_done(request);
 }
 

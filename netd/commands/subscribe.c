@@ -117,13 +117,6 @@ static enum handled subscribe(struct client *client, struct request *request, st
     if (!has_room(client, parsed->count, args->error) ||
         !node_has_room(services->hubs, parsed, args->error))
         return HANDLED_TOO_BIG;
-    if (parsed->filter.len > 0 &&
-        !lookup_nodes_know(request, filter_list_format(buf_span(&parsed->filter))))
-        return HANDLED_DONE;
-    enum handled handled = parsed->count == 0 ? ordered_admit(request, &parsed->key)
-                                              : ordered_admit_form(request, &parsed->form);
-    if (handled != HANDLED_LATER)
-        return handled;
     struct uuid id = uuid_random(services_random(services, 16));
     struct subscription *subscription = subscription_new(
         services->hubs, client, &id, request->proto, parsed,

@@ -42,13 +42,11 @@ struct promises {
     struct {
         uint64_t begun; /* the number of the latest poll */
         uint32_t open;  /* the poll's questions without a reply */
-        bool is_empty;  /* Both this and `gap` follow from its replies so far. */
         struct start_gap gap;
         /* the waiters for this poll; `next` has those for the next one */
         struct order_waiters now;
         struct order_waiters next;
         uint64_t answered; /* the last poll that succeeded */
-        bool was_empty;
     } heads;
     struct bucket_end buckets[];
 };
@@ -160,10 +158,8 @@ enum order_step promises_heads(struct promises *promises, struct store_end *end,
         return ORDER_FAILED;
     if (end->poll == 0)
         end->poll = promises->heads.begun + 1;
-    if (end->position == 0 && promises->heads.answered >= end->poll) {
+    if (end->position == 0 && promises->heads.answered >= end->poll)
         end->position = promises->highest;
-        end->is_empty = promises->heads.was_empty;
-    }
     if (end->position != 0)
         return ORDER_READY;
     if (promises->heads.open == 0)
@@ -229,7 +225,6 @@ static void begin_poll(struct promises *promises)
 {
     promises->heads.begun++;
     promises->heads.open = promises->base->bucket_count;
-    promises->heads.is_empty = true;
     promises->heads.gap = (struct start_gap){.last = POSITION_OLD_END, .next = UINT64_MAX};
     order_waiters_move(&promises->heads.next, &promises->heads.now, NULL);
     for (uint32_t bucket = 0; bucket < promises->base->bucket_count; bucket++)
@@ -248,7 +243,6 @@ static void on_head(struct call *call, const struct msg *reply)
         return;
     }
     promises_learn(promises, call->bucket, reply->u.close_reply.last);
-    promises->heads.is_empty &= reply->u.close_reply.empty;
     struct start_gap *gap = &promises->heads.gap;
     gap->last = max_u64(gap->last, reply->u.close_reply.last_before_term);
     gap->next = min_u64(gap->next, reply->u.close_reply.first_in_term);
@@ -268,7 +262,6 @@ static void end_poll(struct promises *promises, const struct order_failure *fail
     promises->heads.open = 0;
     if (failure == NULL) {
         promises->heads.answered = promises->heads.begun;
-        promises->heads.was_empty = promises->heads.is_empty;
         promises->gap = promises->heads.gap;
     }
     order_waiters_move(&promises->heads.now, &promises->base->ready, failure);

@@ -54,7 +54,6 @@ struct store_end {
     /* Once that poll is answered, this is at or above every event that was acknowledged anywhere
      * when the search began. It is at least POSITION_OLD_END. */
     uint64_t position;
-    bool is_empty; /* No bucket has ever had an event. */
 };
 
 /* Asks all leaders for their *heads*, the positions of their last events. That writes to no log. */

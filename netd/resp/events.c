@@ -120,13 +120,6 @@ uint64_t reply_omits(const struct event_form *form)
     return omits;
 }
 
-bool reply_shows_position(const struct event_form *form)
-{
-    if (form->kind == FORM_FIELDS)
-        return memchr(form->fields, EVENT_FIELD_position, form->count) != NULL;
-    return form->kind == FORM_ORDER_MAP || form->kind == FORM_ORDER_ENTRY;
-}
-
 void reply_position(struct buf *out, uint64_t position)
 {
     uint8_t *start = buf_reserve(out, 2 * PUT_BYTES_MAX);

@@ -35,8 +35,6 @@ bool event_field_find(struct span name, enum event_field *ret_field);
 
 /* Bits of enum event_part: what events written in this form don't show. */
 uint64_t reply_omits(const struct event_form *form);
-/* Events written in this form show their positions, which needs DATA_FORMAT_ORDER. */
-bool reply_shows_position(const struct event_form *form);
 /* A bulk string, because JavaScript would round an integer. */
 void reply_position(struct buf *out, uint64_t position);
 void reply_event(struct buf *out, const struct event_form *form,

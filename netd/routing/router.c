@@ -382,11 +382,6 @@ bool router_has_replicas(const struct router *router, uint32_t bucket)
     return count > 1;
 }
 
-bool router_bucket_was_led(const struct router *router, uint32_t bucket)
-{
-    return router->routes[bucket].leader_term != 0;
-}
-
 bool router_bucket_is_up(const struct router *router, uint32_t bucket)
 {
     return route_is_up(&router->routes[bucket]);

@@ -136,7 +136,7 @@ bool router_awaits_restore(const struct router *router);
     "this node is empty and waits for a restore or to join; see sierradb status"
 /* Above the time, and above all positions that were proposed or learned. */
 uint64_t router_next_position(struct router *router);
-/* The highest committed position that the bucket has told; 0: none, or positions are off. Whatever
+/* The highest committed position that the bucket has told; 0: none. Whatever
  * is submitted from now on is stored above it. That holds even if the bucket's log is replaced by a
  * shorter one, because the clock has learned the position, and all later proposals are higher.
  *
@@ -164,8 +164,6 @@ bool router_has_room(const struct router *router, uint32_t bucket);
 bool router_take_room_made(struct router *router);
 bool router_is_alone(const struct router *router);                      /* there is no other node */
 bool router_has_replicas(const struct router *router, uint32_t bucket); /* more than one */
-/* This netd has heard of a leader of the bucket, now or earlier. */
-bool router_bucket_was_led(const struct router *router, uint32_t bucket);
 bool router_bucket_is_up(const struct router *router, uint32_t bucket);
 bool router_bucket_is_down(const struct router *router, uint32_t bucket);
 

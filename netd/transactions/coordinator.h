@@ -11,7 +11,7 @@
  * The coordinator keeps nothing durable. A leader reports a hold that is overdue, and any
  * coordinator resolves it by asking the commit key's leader for the outcome.
  *
- * Positions must be on (router_begin_positions), and all nodes must know DATA_FORMAT_TRANSACTIONS.
+ * The router must propose positions (router_begin_positions).
  * No callback comes from within the function that it was passed to. */
 #pragma once
 

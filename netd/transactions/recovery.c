@@ -49,8 +49,6 @@ void coordinator_on_overdue(struct coordinator *coordinator, uint32_t bucket,
     if (coordinator->recoveries.count >= RECOVERIES_MAX ||
         hash_index_first(&coordinator->recoveries, hash) != NULL)
         return;
-    /* The hold shows that positions are on, even if this netd hasn't found that out yet. */
-    router_begin_positions(coordinator->config.router);
     struct recovery *recovery = recovery_new(coordinator, &overdue->transaction_id, bucket);
     recovery->is_overdue = true;
     hash_index_add(&coordinator->recoveries, &recovery->entry, hash);

@@ -97,8 +97,6 @@ struct coordinator_job *coordinator_submit(struct coordinator *coordinator,
 {
     const struct coordinator_config *config = &coordinator->config;
     struct tx *tx = job_new(coordinator, sizeof *tx, release);
-    /* The data format of transactions includes positions. */
-    router_begin_positions(config->router);
     plan_init(&tx->plan, config, request);
     tx->request = *request;
     tx->request.keys = NULL;

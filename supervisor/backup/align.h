@@ -12,8 +12,8 @@ struct alignment {
     struct points second;
 };
 
-/* Asks for the position and the second points, after the first points were taken. It never turns
- * positions on. A failure leaves the position 0, and may print a warning. */
+/* Asks for the position and the second points, after the first points were taken. A failure
+ * leaves the position 0, and may print a warning. */
 void align_ask(const struct options *options, const struct config *config,
                const struct points *first, struct alignment *ret_alignment);
 /* Moves the first points to the cut, or gives the cut up in the same way. `wal` describes the logs,

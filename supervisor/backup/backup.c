@@ -15,7 +15,6 @@
 #include "common/assert.h"
 #include "common/clock.h"
 #include "common/config_keys.h"
-#include "common/data_format.h"
 #include "common/placement.h"
 #include "supervisor/backup/align.h"
 #include "supervisor/backup/copy.h"
@@ -272,7 +271,6 @@ static bool make_part(struct backup *backup, const char *part, const char *earli
                 .listed = meta->listed},
         .repairable =
             min_u64(meta->node_count, meta->replication_factor) > 1 || meta->roster.count > 1,
-        .has_prepares = meta->format >= DATA_FORMAT_TRANSACTIONS,
         .pace = {.bytes_per_s = backup->bytes_per_s,
                  .on_copied = progress_told,
                  .ctx = &backup->progress},

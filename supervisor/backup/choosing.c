@@ -16,7 +16,6 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "supervisor/backup/divide.h"
 #include "supervisor/backup/divergence.h"
 #include "supervisor/backup/restoring.h"
@@ -160,7 +159,7 @@ bool choosing_check_count(struct restore *restore, const struct meta *meta)
         return true;
     /* Settings with the bucket count from before a split keep working. */
     const bool is_outgrown =
-        meta->format >= DATA_FORMAT_SPLIT && member->bucket_count < restore->bucket_count;
+        meta_allows_lower_count(meta) && member->bucket_count < restore->bucket_count;
     const bool count_fits =
         member->takes_any_count || is_outgrown || member->bucket_count == restore->bucket_count;
     if (member->partition_count != meta->partition_count)

@@ -273,8 +273,7 @@ static bool copy_snapshot(struct bucket_copy *bucket, uint64_t segment)
 static bool follow_prepares(struct bucket_copy *bucket, uint64_t segment, uint64_t copied_before)
 {
     const struct copy *copy = bucket->copy;
-    if (!copy->has_prepares ||
-        store_find(&copy->to, log_name(bucket, segment).text) == ERR_NOTFOUND ||
+    if (store_find(&copy->to, log_name(bucket, segment).text) == ERR_NOTFOUND ||
         (copy->copied_files == copied_before && unsettled_is_empty(&bucket->unsettled)))
         return true;
     const struct layout_path dir = layout_bucket(copy->to.dir, bucket->point->bucket);

@@ -27,7 +27,6 @@ struct copy {
     struct wal_config wal; /* but for `bucket` */
     bool repairable;       /* a bucket that is in sync has other replicas to repair it */
     bool takes_runs;       /* those that cover a corrupt segment, and may have its lost events */
-    bool has_prepares;     /* the format allows that */
     struct pace pace;
     struct progress *progress;
     struct log log;

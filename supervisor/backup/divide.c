@@ -14,7 +14,6 @@
 #include "bucketd/disk_posix.h"
 #include "bucketd/readonly/disk_read.h"
 #include "common/config_keys.h"
-#include "common/data_format.h"
 #include "common/layout.h"
 #include "common/partition_map.h"
 #include "common/resources.h"
@@ -95,8 +94,6 @@ static bool write_children(const struct divide *divide, uint32_t first, uint32_t
     const bool written = opened == count && run(divide, children, count);
     for (uint32_t i = 0; i < opened; i++) {
         segments[children[i].config.bucket] = children[i].segments;
-        if (children[i].has_marks)
-            meta_raise_format(divide->meta, DATA_FORMAT_RECEIPTS);
         disk_posix_close(children[i].disk);
     }
     return written;
@@ -110,7 +107,6 @@ static bool run(const struct divide *divide, struct division_child *children, ui
                                        .last_idx = UINT64_MAX,
                                        .children = children,
                                        .child_count = count,
-                                       .marks_erasures = divide->has_receipts,
                                        .on_read = progress_told,
                                        .ctx = divide->progress};
     uint64_t segment = 0;

@@ -20,8 +20,6 @@ struct divide {
     uint64_t segments;            /* the parent's number of segments, which must all be sealed */
     const char *to;               /* the directory that gets buckets/N for each child */
     uint32_t count;               /* the number of all buckets afterwards */
-    bool has_receipts;            /* The backup's format allows receipts (proto/receipts.h). */
-    struct meta *meta;            /* the restored store's; marks of erasures raise its format */
     const struct log *log;
     struct progress *progress;
 };

@@ -4,15 +4,11 @@
  * `shared` is the position up to which the restored store has every event of the lost one. It
  * begins as the limit of --until, and each bucket can only lower it: to its backup's cut, or to its
  * last event if it has no consistent cut or has lost entries. `bound` is above the clock and all
- * restored positions, so the new history reuses no position of the lost one.
- *
- * A backup of an older format has had no checkpoints. It gets no history, and stays readable for
- * older releases. */
+ * restored positions, so the new history reuses no position of the lost one. */
 #include <sys/random.h>
 
 #include "common/assert.h"
 #include "common/clock.h"
-#include "common/data_format.h"
 #include "common/generation.h"
 #include "proto/lineage.h"
 #include "supervisor/backup/adopt.h"
@@ -23,12 +19,10 @@ void restore_begin_history(struct restore *restore)
     struct rec_history *history = &restore->history;
     uint32_t random;
     ASSERT(getrandom(&random, sizeof random, 0) == sizeof random);
-    restore->generation = generation_new(clock_wall_ms() / 1000, random);
+    history->id = restore->generation = generation_new(clock_wall_ms() / 1000, random);
     history->shared = restore->until.position != 0 ? restore->until.position : POSITION_MAX;
     for (size_t i = 0; i < restore->count; i++) {
         const struct meta *meta = restore->sources[i].meta;
-        if (meta->format >= DATA_FORMAT_COMMITS)
-            history->id = restore->generation;
         if (meta->generation != GENERATION_NONE)
             history->parent = max_u64(history->parent, meta->generation);
     }
@@ -66,8 +60,6 @@ void restore_end_history(struct restore *restore)
 {
     struct rec_history *history = &restore->history;
     struct buf *histories = &restore->until.lifetimes.lineage;
-    if (history->id == 0)
-        return;
     history->restored = max_u64(history->restored, history->shared);
     history->bound = restore->high = max_u64(restore->high, clock_wall_ms() * POSITIONS_PER_MS);
     rec_pack_history(histories, history);

@@ -131,8 +131,8 @@ static bool read_header(const char *path, struct segment_header *ret_header)
     return whole;
 }
 
-/* Makes up a meta.json. Nothing tells which format the logs have, or which buckets had one, so it
- * assumes the newest format, and all buckets. */
+/* Makes up a meta.json. Nothing tells which format the logs have, which buckets had one, or
+ * whether the store was split, so it assumes the newest format, all buckets, and a split. */
 static struct meta *meta_of(const char *dir, const struct segment_header *header)
 {
     char id[UUID_TEXT_LEN];
@@ -142,7 +142,7 @@ static struct meta *meta_of(const char *dir, const struct segment_header *header
     *meta = (struct meta){
         .dir = dir,
         .json = json_pack("{s:i, s:s%, s:{s:i}, s:{s:i}, s:{s:i, s:i}, s:{s:i}, s:[]}", "format",
-                          DATA_FORMAT_FIRST, "cluster_id", id, sizeof id, "bucket", "count",
+                          DATA_FORMAT, "cluster_id", id, sizeof id, "bucket", "count",
                           (int)header->bucket_count, "partition", "count",
                           (int)header->partition_count, "node", "count", 1, "index",
                           (int)header->node, "replication", "factor", 1, "logs"),
@@ -154,7 +154,7 @@ static struct meta *meta_of(const char *dir, const struct segment_header *header
         .replication_factor = 1,
     };
     ASSERT(meta->json != NULL);
-    meta_raise_format(meta, DATA_FORMAT);
+    meta_allow_lower_count(meta);
     for (uint32_t bucket = 0; bucket < meta->bucket_count; bucket++)
         meta_add_log(meta, bucket);
     return meta;

@@ -17,6 +17,7 @@
 #include "supervisor/backup/divide.h"
 #include "supervisor/backup/partial.h"
 #include "supervisor/backup/restoring.h"
+#include "supervisor/node/upgrade.h"
 #include "supervisor/backup/target.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
@@ -311,8 +312,7 @@ static bool restore_bucket(struct restore *restore, uint32_t bucket)
         if (end.voters.list[i].node < NODE_COUNT_MAX)
             restore->members.voters[end.voters.list[i].node] = true;
     }
-    if (choice->source->meta->format >= DATA_FORMAT_ORDER)
-        restore->high = max_u64(restore->high, end.high);
+    restore->high = max_u64(restore->high, end.high);
     if (choice->corrupt && restore->truncates[bucket] && !truncate_bucket(restore, &place, &end))
         return false;
     if (choice->source == NULL)
@@ -342,8 +342,6 @@ static bool finish_bucket(struct restore *restore, uint32_t bucket)
                                   .segments = choice->segments,
                                   .to = restore->part,
                                   .count = (uint32_t)restore->bucket_count,
-                                  .has_receipts = restore->history.id != 0,
-                                  .meta = restore->sources[0].meta,
                                   .log = &restore->log,
                                   .progress = &restore->progress};
     return !restore_is_divided(restore) ||
@@ -392,8 +390,7 @@ static bool adopt_bucket(struct restore *restore, uint32_t bucket)
     bool read_only = false;
     if (!adopt_log(&adoption, &restore->log, &restore->sequences, &read_only))
         return false;
-    if (choice->source->meta->format >= DATA_FORMAT_WORKERS &&
-        !schedules_count(place.dir.text, &place.wal, adoption.segments, &restore->schedules))
+    if (!schedules_count(place.dir.text, &place.wal, adoption.segments, &restore->schedules))
         return false;
     if (read_only)
         result_warn(
@@ -488,12 +485,13 @@ static bool write_meta(struct restore *restore)
     json_object_set_new(meta->json, "node", json_pack("{s:i, s:i}", "count", 1, "index", 0));
     json_object_set_new(meta->json, "replication", json_pack("{s:i}", "factor", 1));
     json_object_set_new(meta->json, "logs", logs);
+    meta->bucket_count = (uint32_t)restore->bucket_count;
     for (size_t i = 0; i < restore->count; i++)
-        meta_raise_format(meta, restore->sources[i].meta->format);
+        meta->format = (uint32_t)max_u64(meta->format, restore->sources[i].meta->format);
+    meta_raise_format(meta, DATA_FORMAT);
     meta_set_generation(meta, restore->generation);
-    if (meta->format >= DATA_FORMAT_SPLIT)
-        meta_allow_lower_count(meta);
     meta->dir = restore->part;
+    upgrade_buckets(meta, &restore->log);
     bool written = meta_save(meta, &error) == ERR_OK;
     if (!written)
         fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);

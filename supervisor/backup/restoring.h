@@ -40,7 +40,7 @@ struct restore {
     bool keeps_download;    /* A failure keeps `unpacked` for the next run. */
     bool is_short_of_space; /* Each bucket's download is removed once it is divided. */
     uint64_t generation;
-    struct rec_history history;           /* the restore's new history; id 0 in an older format */
+    struct rec_history history;           /* the restore's new history */
     struct changes lineage;               /* the changes that add `history` to the lineage */
     uint64_t intact_position;             /* An accepted loss concerns no transaction up to here. */
     struct loss losses[BUCKET_COUNT_MAX]; /* the loss of each bucket of the backups */

@@ -58,14 +58,9 @@ static void print_text(const struct restore *restore, uint64_t events)
                " for this node, or leave it unset.\n",
                meta->bucket_count, restore->bucket_count);
     until_print(&restore->until, events);
-    if (restore->history.id != 0)
-        printf("Checkpoints up to position %" PRIu64
-               " stay valid. Projections with a later one must be rebuilt.\n",
-               restore->history.shared);
-    else if (restore->history.shared >= POSITION_FLOOR && restore->history.shared < POSITION_MAX)
-        printf("The backup predates checkpoints. A projection whose checkpoint is refused can "
-               "go on from its bare position, if that is at most %" PRIu64 ".\n",
-               restore->history.shared);
+    printf("Checkpoints up to position %" PRIu64
+           " stay valid. Projections with a later one must be rebuilt.\n",
+           restore->history.shared);
     if (restore->schedules.waiting > 0)
         printf("Scheduled events that wait: %" PRIu64 ". Of these, %" PRIu64
                " are due, and fire as soon as the node starts.\n",
@@ -134,9 +129,7 @@ static void print_json(const struct restore *restore, uint64_t events)
     }
     if (restore->schedules.aging > 0)
         json_line_set_number(json, "streams_with_max_age", restore->schedules.aging);
-    if (restore->history.id != 0)
-        json_object_set_new(json, "shared_position",
-                            json_sprintf("%" PRIu64, restore->history.shared));
+    json_object_set_new(json, "shared_position", json_sprintf("%" PRIu64, restore->history.shared));
     if (restore->partial_count > 0)
         json_line_set_number(json, "partial_transactions", restore->partial_count);
     if (until->position != 0) {

@@ -24,7 +24,6 @@
 #include "bucketd/readonly/disk_read.h"
 #include "common/cli/time_text.h"
 #include "common/clock.h"
-#include "common/data_format.h"
 #include "common/stream_name.h"
 #include "common/time_unit.h"
 #include "supervisor/backup/prefix.h"
@@ -33,6 +32,8 @@
 
 /* A number with at least this many digits is a position. The first half of an id has as many. */
 #define POSITION_DIGITS_MIN 13u
+/* A backup of a lower data format has no transaction over several keys. */
+#define FORMAT_OF_PREPARES 11u
 
 static bool covers(const struct until *until, const struct source *source);
 static bool parse_time(const char *text, uint64_t *ret_position);
@@ -77,7 +78,7 @@ void until_add_backup(struct until *until, const struct source *source)
         until->position = until->asked = position;
         until->is_implied = true;
     }
-    until->has_prepares |= source->meta->format >= DATA_FORMAT_TRANSACTIONS;
+    until->has_prepares |= source->meta->format >= FORMAT_OF_PREPARES;
     const char *name = source->is_unpacked ? "the archive" : source->store.dir;
     if (position != 0)
         buf_printf(&until->ends, "  %s: up to position %" PRIu64 "\n", name, position);

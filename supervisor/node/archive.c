@@ -67,7 +67,6 @@ void archive_on_report(struct node *node, const struct msg_archive_req *report)
     replace(&kept->checks, report->checks);
     kept->prefix = report->prefix <= ARCHIVE_PREFIX_USED ? (enum archive_prefix)report->prefix
                                                          : ARCHIVE_PREFIX_UNKNOWN;
-    kept->are_positions_off = report->are_positions_off;
     advise_empty_node(node, report->members);
     helper_on_report(node->helpers[HELPER_ARCHIVE]);
     archive_stop_on_report(node, report);
@@ -233,7 +232,7 @@ static void pack_members(const struct node *node, struct buf *out)
     struct roster bootstrap = {0};
     struct buf nodes = {0};
     if (meta->roster.count == 0 && meta->node_count > 1)
-        roster_add_birth(&bootstrap, node->config, meta->format);
+        roster_add_birth(&bootstrap, node->config, true);
     roster_pack(meta->roster.count > 0 ? &meta->roster : &bootstrap, &nodes);
     if (nodes.len > 0)
         rec_pack_archive_members(
@@ -322,7 +321,6 @@ struct rec_gossip_note archive_describe(const struct node *node, struct buf *buc
     const struct backlog backlog = find_backlog(node, buckets);
     struct rec_gossip_note note = {.is_empty = archive_is_empty(node),
                                    .archives = is_on(node),
-                                   .are_positions_off = node->archive.are_positions_off,
                                    .lag_ms = backlog.lag_ms,
                                    .error = find_error(node),
                                    .buckets = buf_span(buckets),

@@ -75,8 +75,7 @@ static bool follows(const struct config *config, const struct first_start_facts 
         return false;
     const bool is_later = peer->generation != GENERATION_INITIAL;
     const bool has_count = peer->bucket_count == config->bucket.count;
-    const bool has_outgrown =
-        peer->format >= DATA_FORMAT_SPLIT && is_later && peer->bucket_count > config->bucket.count;
+    const bool has_outgrown = is_later && peer->bucket_count > config->bucket.count;
     if (has_count ? !is_later : is_count_given(config) && !has_outgrown)
         return false;
     /* A sole replica has no peer to be rebuilt from, so following would begin it again. */

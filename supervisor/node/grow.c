@@ -6,7 +6,7 @@
  * - It starts a bucket's process when a leader asks this node to hold a replica, and forgets the
  *   bucket when the replica is released.
  *
- * The processes learn of a raised data format from here only after meta.json has it. */
+ * netd learns of a raised data format from here only after meta.json has it. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -81,7 +81,6 @@ enum err grow_open(struct node *node, struct buf *error)
          save_first_list(node, error) != ERR_OK))
         return ERR_CONFIG;
     struct buf *out = link_outbox(node->children[0].link);
-    msg_pack_format_raised(out, &(struct msg_format_raised){.format = node->meta->format});
     roster_pack_message(&node->meta->roster, 0, out);
     msg_pack_cluster_open(out,
                           &(struct msg_cluster_open){.secret = span_str(config->cluster.secret)});
@@ -116,7 +115,7 @@ static bool may_open(const struct node *node, struct buf *error)
 static enum err save_first_list(struct node *node, struct buf *error)
 {
     struct meta *meta = node->meta;
-    roster_add_birth(&meta->roster, node->config, meta->format);
+    roster_add_birth(&meta->roster, node->config, true);
     meta_on_roster(meta);
     if (meta_save(meta, error) != ERR_OK) {
         roster_release(&meta->roster);
@@ -200,14 +199,13 @@ void grow_turn(struct node *node, uint64_t now_ms)
         restart_alone(node, now_ms);
 }
 
-void grow_tell_format(const struct node_child *child)
+void grow_tell_format(const struct node_child *netd)
 {
-    if (child->link_up)
-        msg_pack_format_raised(link_outbox(child->link),
-                               &(struct msg_format_raised){.format = child->node->meta->format});
+    if (netd->link_up)
+        msg_pack_format_raised(link_outbox(netd->link),
+                               &(struct msg_format_raised){.format = netd->node->meta->format});
 }
 
-/* netd waits for the saved format before it lets through what older programs can't read. */
 static void save_meta(struct node *node, uint64_t now_ms)
 {
     struct buf error = {0};
@@ -218,8 +216,7 @@ static void save_meta(struct node *node, uint64_t now_ms)
                  (char *)error.ptr); /* The error's newline is left out. */
         node->meta_save_ms = now_ms + META_RETRY_MS;
     } else {
-        for (unsigned i = 0; i < node->supervisor.end; i++)
-            grow_tell_format(&node->children[i]);
+        grow_tell_format(&node->children[0]);
         if (node->claim_untold && node->children[0].link_up)
             roster_pack_message(&node->meta->roster, node->meta->directory,
                                 link_outbox(node->children[0].link));

@@ -68,8 +68,8 @@ enum err meta_open_existing(struct config *config, struct meta **ret_meta, struc
         return err;
     if (meta->listed)
         err = complete(meta, config, error);
-    const bool is_outgrown = json_is_true(json_object_get(meta->json, "was_split")) &&
-                             config->bucket.count < meta->bucket_count;
+    const bool is_outgrown =
+        meta_allows_lower_count(meta) && config->bucket.count < meta->bucket_count;
     if (is_outgrown || config_where_of(config, "bucket", "count") == NULL)
         config->bucket.count = meta->bucket_count;
     if (err == ERR_OK)
@@ -119,11 +119,11 @@ enum err meta_create_follower(const struct config *config, const char *dir,
     if (peer->generation != GENERATION_INITIAL) {
         set_cluster_id(meta, &peer->log_id);
         meta_set_generation(meta, peer->generation);
-        if (born.bucket.count > config->bucket.count || peer->format >= DATA_FORMAT_SPLIT)
+        if (born.bucket.count > config->bucket.count || peer->parent_generation != 0)
             meta_allow_lower_count(meta);
     }
     if (peer->listed != 0) {
-        roster_add_birth(&meta->roster, config, DATA_FORMAT_GROWTH);
+        roster_add_birth(&meta->roster, config, false);
         meta_on_roster(meta);
     }
     meta->dir = dir;
@@ -228,23 +228,11 @@ void meta_on_roster(struct meta *meta)
             continue;
         json_object_set_new(node, "zone", json_string(entry->zone));
         json_object_set_new(node, "preferred", json_boolean(entry->preferred));
-        meta_raise_format(meta, DATA_FORMAT_ZONES);
     }
     json_object_set_new(meta->json, "directory", json_integer((json_int_t)meta->directory));
     json_object_set_new(meta->json, "nodes", nodes);
     if (meta->roster.is_even)
         json_object_set_new(meta->json, "even", json_true());
-    meta_raise_format(meta, meta->roster.is_even ? DATA_FORMAT_EVEN : DATA_FORMAT_GROWTH);
-}
-
-bool meta_is_of_older_version(const char *dir)
-{
-    char path[4096];
-    snprintf(path, sizeof path, "%s/meta.json", dir);
-    json_t *json = json_load_file(path, 0, NULL);
-    const bool is_older = json != NULL && json_object_get(json, "created_by") == NULL;
-    json_decref(json);
-    return is_older;
 }
 
 void meta_raise_format(struct meta *meta, uint64_t format)
@@ -252,8 +240,7 @@ void meta_raise_format(struct meta *meta, uint64_t format)
     ASSERT(format <= DATA_FORMAT); /* the programs of a node are of one version */
     if (format > (uint64_t)json_integer_value(json_object_get(meta->json, "format"))) {
         json_object_set_new(meta->json, "format", json_integer((json_int_t)format));
-        json_object_set_new(meta->json, "version",
-                            json_string(data_format_version((unsigned)format)));
+        json_object_set_new(meta->json, "version", json_string(SIERRADB_VERSION));
     }
     meta->unsaved = true;
 }
@@ -279,8 +266,8 @@ void meta_make_member(struct meta *meta, const struct config *config)
                         json_pack("{s:I}", "factor", (json_int_t)config->replication.factor));
     set_cluster_name(meta, config);
     if (config->node.count > 1 && meta->generation != GENERATION_INITIAL)
-        roster_add_birth(&meta->roster, config, meta->format);
-    meta->roster.is_even |= meta->roster.count > 0 && meta->format >= DATA_FORMAT_EVEN;
+        roster_add_birth(&meta->roster, config, true);
+    meta->roster.is_even |= meta->roster.count > 0;
     meta_on_roster(meta);
 }
 
@@ -302,6 +289,11 @@ void meta_allow_lower_count(struct meta *meta)
 {
     json_object_set_new(meta->json, "was_split", json_true());
     meta->unsaved = true;
+}
+
+bool meta_allows_lower_count(const struct meta *meta)
+{
+    return json_is_true(json_object_get(meta->json, "was_split"));
 }
 
 enum err meta_save(struct meta *meta, struct buf *error)
@@ -337,7 +329,7 @@ static void create_meta(struct meta *meta, const struct config *config)
     strftime(created, sizeof created, "%Y-%m-%dT%H:%M:%SZ", &utc);
     meta->json =
         json_pack("{s:i, s:s%, s:s, s:{s:I}, s:{s:I}, s:{s:I, s:I}, s:{s:I}, s:[]}", "format",
-                  DATA_FORMAT_FIRST, "cluster_id", id, (size_t)UUID_TEXT_LEN, "created", created,
+                  DATA_FORMAT_MIN, "cluster_id", id, (size_t)UUID_TEXT_LEN, "created", created,
                   "bucket", "count", (json_int_t)config->bucket.count, "partition", "count",
                   (json_int_t)config->partition.count, "node", "count",
                   (json_int_t)config->node.count, "index", (json_int_t)config->node.index,
@@ -420,7 +412,7 @@ static enum err take_format(struct meta *meta, const char *path, struct buf *err
                    version != NULL ? " or newer" : "");
         return ERR_CONFIG;
     }
-    if (format < DATA_FORMAT_FIRST || json_object_get(meta->json, "logs") == NULL) {
+    if (format < 1 || json_object_get(meta->json, "logs") == NULL) {
         buf_printf(error,
                    "%s: this data was written by a version before 0.1.0, or isn't SierraDB's: "
                    "sierradb " SIERRADB_VERSION " can't read it. Nothing was changed\n",

@@ -41,8 +41,6 @@ enum err meta_create_joined(const struct config *config, uint64_t directory,
 /* Reads and checks the file; `dir` must outlive *ret_meta. ERR_NOTFOUND: there is none. ERR_CONFIG:
  * of another format. ERR_CORRUPT, or ERR_IO for a lack of descriptors: *error says more. */
 enum err meta_read(const char *dir, struct meta **ret_meta, struct buf *error) MUST_CHECK;
-/* Tells whether the directory has a store that a version up to 0.6.0 created. */
-bool meta_is_of_older_version(const char *dir);
 void meta_close(struct meta *meta);
 
 /* This bucket's log has begun here (log_begun in proto/messages.def): if its directory is empty
@@ -57,7 +55,7 @@ void meta_add_log(struct meta *meta, uint32_t bucket);
 void meta_drop_log(struct meta *meta, uint32_t bucket);
 /* meta->roster has changed; it may be empty again. */
 void meta_on_roster(struct meta *meta);
-/* Something of this format (common/data_format.h) is to be stored, after the next meta_save. */
+/* The store has at least this format (common/data_format.h) after the next meta_save. */
 void meta_raise_format(struct meta *meta, uint64_t format);
 /* False: the node has joined, and hasn't learned its cluster's yet. */
 bool meta_has_generation(const struct meta *meta);
@@ -74,6 +72,7 @@ bool meta_is_provisional(const struct meta *meta);
 void meta_set_provisional(struct meta *meta, bool is_provisional);
 /* The store has been split, so settings with a lower bucket.count stay valid. */
 void meta_allow_lower_count(struct meta *meta);
+bool meta_allows_lower_count(const struct meta *meta);
 /* Replaces the whole file durably. */
 enum err meta_save(struct meta *meta, struct buf *error) MUST_CHECK;
 

@@ -10,7 +10,6 @@
  * meta_switch writes the file, and the node then reloads. A plan with the number 0 is a switch that
  * the node has missed, and has learned of from a peer's hello. */
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "common/generation.h"
 #include "supervisor/node/meta_plan.h"
 
@@ -26,7 +25,6 @@ void meta_set_plan(struct meta *meta, const struct msg_split_plan *plan)
     json_t *json = changed_json(meta);
     json_object_set_new(json, "plan", meta_plan_json(plan));
     meta_set_generation(meta, split_generation_after(plan));
-    meta_raise_format(meta, DATA_FORMAT_SPLIT);
     if (plan->phase == SPLIT_SWITCHED) {
         meta->split.parent_generation = plan->number > 0 ? plan->generation : GENERATION_NONE;
         json_object_del(json, "parent_generation");

@@ -1,8 +1,6 @@
 /* Answers the operator's requests that come over the control socket, or through netd. */
 #include "common/config_keys.h"
-#include "common/data_format.h"
 #include "supervisor/node/internal.h"
-#include "supervisor/node/password.h"
 
 #define REPORT_MS_MAX 5000u
 /* In place of a token of the control socket: netd has asked for the cluster's status. */
@@ -224,7 +222,7 @@ void requests_refresh_archive(struct node *node)
     struct buf refusal = {0};
     if (archive_wants_position(node) && !is_awaited(node, TOKEN_OF_OWN_POSITION))
         (void)ask_position(node, TOKEN_OF_OWN_POSITION, &refusal);
-    if ((archive_wants_cluster(node) || split_wants_cluster(node)) &&
+    if ((archive_wants_cluster(node) || splitter_wants_report(node->splitter)) &&
         !is_awaited(node, TOKEN_OF_OWN_REPORT))
         (void)ask_report(node, TOKEN_OF_OWN_REPORT, &refusal);
     buf_release(&refusal);
@@ -260,21 +258,6 @@ static bool answer_autoreplace(const struct node *node, struct buf *answer)
     return answer->len > 0;
 }
 
-/* A single node has nothing to move. With this format, its first list will be even. */
-static void rebalance_single(struct node *node, struct buf *answer)
-{
-    static const struct msg_change_reply reply;
-    struct buf error = {0};
-    meta_raise_format(node->meta, DATA_FORMAT_EVEN);
-    if (meta_save(node->meta, &error) == ERR_OK)
-        msg_pack_change_reply(answer, &reply);
-    else
-        refuse_with(answer, span_of(error.ptr, error.len - 1)); /* without its newline */
-    for (unsigned i = 0; i < node->supervisor.count; i++)
-        grow_tell_format(&node->children[i]);
-    buf_release(&error);
-}
-
 /* False: netd was asked. */
 static bool ask_change(struct node *node, struct msg_change_req request, uint64_t token,
                        struct buf *answer)
@@ -295,7 +278,7 @@ static bool ask_change(struct node *node, struct msg_change_req request, uint64_
     else if (request.change >= NODE_REBALANCE && node->meta->is_unborn)
         refuse_with(answer, span_str(empty_node_waits_for(node)));
     else if (request.change == NODE_REBALANCE && !config_has_others(node->config))
-        rebalance_single(node, answer);
+        msg_pack_change_reply(answer, &(struct msg_change_reply){0}); /* nothing can move */
     else if (opens && node->children[0].link_up && grow_open(node, &error) != ERR_OK)
         refuse_with(answer, span_of(error.ptr, error.len - 1)); /* without its newline */
     else if ((request.req_id = await_netd(node, token, wait_ms, answer)) != 0)
@@ -376,13 +359,12 @@ void requests_on_report(struct node *node, const struct msg_report_reply *report
                                       .split = report->split};
     struct buf answer = {0}, problems = {0}, note = {0}, notes = {0};
     buf_append_span(&notes, report->notes);
-    password_pack_notes(config, report->nodes, &notes);
     empty_node_pack_note(node, &notes);
     reload_pack_note(node, &notes);
     report_pack_rival(node, false, &notes);
     reply.notes = buf_span(&notes);
     archive_on_cluster(node, &reply);
-    split_on_cluster(node, report);
+    splitter_on_report(node->splitter, report, node_now_ms());
     note_pack(node, &note);
     reply.own_note = buf_span(&note);
     if (report_hidden_faults(node, &problems) > 0)

@@ -25,7 +25,7 @@ from typing import Any, TypeVar
 
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
-from support.cluster import make_older
+from support.cluster import make_unlisted
 
 from . import (
     committers,
@@ -57,7 +57,6 @@ UUID = "0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11"
 # streams.
 STREAMS = ("job-1", "job:2", "job-mail:3", "job", "jobs-4", "bill-{job-1}", "{job:2}note", "{" + UUID + "}job-1",
            'job:"ü" [*]', "job-" + "x" * 251, "newest-1", "aged-1")
-LAST_UNEVEN_FORMAT = 16  # a store of this data format balances its replicas only after `cluster rebalance`
 TYPES, TAGS, CONSUMERS = ("Sent", "Paid"), ("person:1", "person:2", "é"), ("ann", "bob", "cat")
 
 
@@ -130,15 +129,15 @@ class Product(RuleBasedStateMachine):
 
     @initialize(config=configs, has_archive=flags, refs=st.lists(one_of(*STREAMS), min_size=2, max_size=4, unique=True),
                 groups=st.lists(st.tuples(selections, group_settings), min_size=1, max_size=3), kills=first_kills,
-                error_s=one_of(0, 0, 0, -40 * DAY_S), is_older=one_of(False, False, True),
+                error_s=one_of(0, 0, 0, -40 * DAY_S), is_unlisted=one_of(False, False, True),
                 joins=one_of(0, 0, 1, 2, 3, 4))
     @step
-    def begin(self, config, has_archive, refs, groups, kills, error_s, is_older, joins):
+    def begin(self, config, has_archive, refs, groups, kills, error_s, is_unlisted, joins):
         may_grow = "change_members" not in self.site.without
         self.world, self.refs = World(Store(self.site, config, has_archive)), refs
         self.world.store.set_clocks(error_s)
-        if is_older and may_grow:
-            make_older(self.world.store.nodes, LAST_UNEVEN_FORMAT)
+        if is_unlisted and may_grow:
+            make_unlisted(self.world.store.nodes)
             kills = ()
         self.world.store.start(kills)
         # A new node refuses reads until it has found its archive empty. It then reloads, which closes connections.

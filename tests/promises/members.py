@@ -94,7 +94,7 @@ def abandon(world: World, node: Node) -> None:
 
 
 def rebalance(world: World) -> None:
-    """Runs `cluster rebalance`, which moves replicas only in a store that an older version has created."""
+    """Runs `cluster rebalance`, which moves replicas only in a store without an even membership list."""
     world.store.operate("cluster", "rebalance")
     world.store.site.happened["rebalances"] += 1
 

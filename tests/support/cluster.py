@@ -2,8 +2,7 @@
 own ports on 127.0.0.1, and loopback_cluster in loopback.py gives each its own IP address.
 
 A bucket is one Raft group. A Node made with `wait=None` isn't started, and `start(wait=False)` starts it without
-waiting for replies, which it can't give before it has a quorum. The rest of this file creates stores with an older data
-format, as an upgrade would find them."""
+waiting for replies, which it can't give before it has a quorum."""
 
 import json
 import os
@@ -122,11 +121,10 @@ def waited(node):
     return json.loads(node.cli("cluster", "status", "--wait", "--json", "-d", node.dir).stdout)
 
 
-def make_older(nodes, data_format):
-    """Creates an empty store, and leaves it stopped, as if a version with this data format had done so.
+def make_unlisted(nodes):
+    """Creates an empty cluster without a membership list, as releases before 0.6.0 did, and leaves it stopped.
 
-    meta.json records the format. A new store also has a membership list there, in the keys `nodes`, `directory` and
-    `even`, which an older version didn't write at its bootstrap. Without the list, a cluster has the placement of its
+    meta.json has the list in the keys `nodes`, `directory` and `even`. Without it, a cluster has the placement of its
     bootstrap. So there may be at most three nodes, which each hold all buckets: on more, the list has moved
     replicas."""
     for node in nodes:
@@ -139,22 +137,4 @@ def make_older(nodes, data_format):
         with open(path, encoding="utf-8") as file:
             meta = {key: value for key, value in json.load(file).items() if key not in ("nodes", "directory", "even")}
         with open(path, "w", encoding="utf-8") as file:
-            json.dump(meta | {"format": data_format}, file)
-
-
-def start_older(start, data_format, config=None):
-    """Starts a single node on an empty store of this format."""
-    node = start(config or {}, wait=None)
-    make_older([node], data_format)
-    return node.start()
-
-
-def start_as_upgraded(nodes, wait_ok):
-    """Starts three nodes with the first data format and one event. The event is appended before the third node starts,
-    because a cluster can't raise its format while some node hasn't been heard since the start."""
-    make_older(nodes, 1)
-    nodes[1].start(wait=False)
-    with nodes[0].start().client() as client:
-        client.ok("XADD", "first", "*", "event_name", "E")
-    nodes[2].start(wait=False)
-    wait_ok()
+            json.dump(meta, file)

@@ -124,13 +124,18 @@ def of_key(stored: list[Stored], key: str) -> list[Stored]:
 
 def start_old(start: Callable[..., Node], **config: object) -> Node:
     """Starts a node on a store that 0.2.0 has written, whose events have no positions."""
-    with tarfile.open(Path(ROOT) / "tests/upgrade/0.2.0/single.tar.xz") as archive:
+    return recorded_node(start, "0.2.0/single", **config).start()
+
+
+def recorded_node(start: Callable[..., Node], name: str, **config: object) -> Node:
+    """Returns a node that hasn't started, with a single node's store from tests/upgrade."""
+    with tarfile.open(Path(ROOT, "tests/upgrade", f"{name}.tar.xz")) as archive:
         about = archive.extractfile("about.ndjson")
         assert about is not None
         node = start(json.load(about)["config"] | config, wait=None)
         archive.extractall(Path(node.dir).parent)
     Path(node.dir).with_name("n0").rename(node.dir)
-    return node.start()
+    return node
 
 
 def order_events(count: int) -> Iterator[tuple[str, str]]:

@@ -121,7 +121,7 @@ uint64_t deleted_pending_turn(struct consumers *consumers)
 {
     struct events *events = consumers->events;
     struct groups *groups = &consumers->ledger->newest;
-    if (TAILQ_EMPTY(&groups->suspects) || !events->deletions->possible)
+    if (TAILQ_EMPTY(&groups->suspects))
         return UINT64_MAX;
     const uint64_t now_ns = events->env->ops->now_ns(events->env);
     bool goes_on = !consumers->checking.runs && groups_may_decide(consumers);

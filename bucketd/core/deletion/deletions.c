@@ -100,10 +100,6 @@ void deletions_on_entry(struct deletions *deletions, const struct wal_entry *ent
     struct event_read event;
     for (uint32_t left = entry->head->count; left > 0; left--) {
         if ((event_has_more(rest) || event_may_be_placeholder(rest)) && event_read(rest, &event)) {
-            /* Any other optional field shows that this log has deletions, which turns their upkeep
-             * on. */
-            deletions->possible |=
-                (event.view.more & ~(MORE_ACKS | MORE_TAGS | MORE_EXTENSIONS)) != 0;
             if (is_listed(&event.view) || event.view.first > event.view.first_before)
                 push(deletions, entry->head->idx, &event.view);
         }

@@ -39,7 +39,6 @@ struct deletions {
     const struct wal *wal;
     struct shelf *shelf;   /* NULL if the bucket has none */
     uint64_t erasures_max; /* how many erasures may wait */
-    bool possible;         /* false while the data's format says that the log has no deletion */
     bool are_allowed;      /* The settings let clients or retention policies delete. */
     bool has_any;          /* The log is known to have had a deletion or a trim. */
     bool recovering;       /* Committed deletions will be read from `$deletions` afterwards. */

@@ -77,7 +77,6 @@ struct events {
     struct append_scratch append;
     struct stamps stamps;
     const struct retention_rules *rules;
-    bool rules_apply;  /* there are some, and all nodes can read what they store */
     bool told_of_time; /* the log has said that a MINID was ignored */
 
     struct query *queries; /* waiting for the disk */

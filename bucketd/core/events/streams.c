@@ -181,7 +181,7 @@ static bool reply(struct events *events, const struct list_request *request,
             if (!glob_match(pattern, buf_span(&printed)))
                 continue;
         }
-        const enum err err = events->deletions->possible ? find_listed(events, stream) : ERR_OK;
+        const enum err err = find_listed(events, stream);
         missed += err == ERR_AGAIN;
         pager_found(pager, i + 1 - missed);
         if (err == ERR_OK)

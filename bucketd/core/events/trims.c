@@ -47,7 +47,7 @@ bool trims_apply(struct events *events, uint32_t link, const struct msg_append_r
     struct wal_event *event = &events->append.events[i];
     struct stream_ends *ends = &stream->ends;
     const struct retention_rule *rule =
-        events->rules_apply ? retention_find(events->rules, event->stream) : NULL;
+        events->rules->count > 0 ? retention_find(events->rules, event->stream) : NULL;
     struct rec_deletion_ask ask;
     event->first_before = ends->first;
     if (rule != NULL && rule->count > 0 && !is_deletions(&req->partition_key, event->stream))

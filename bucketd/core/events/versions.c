@@ -54,11 +54,8 @@ static bool give(struct events *events, uint32_t link, const struct msg_append_r
     scratch->streams_seed = load_u64(req->transaction_id.bytes);
     memset(scratch->streams, 0, scratch->streams_cap * sizeof *scratch->streams);
     scratch->deletes_or_trims = (req->flags & APPEND_DELETES) != 0 || is_placeholder(events, req);
-    /* A proposed position needs a newer data format than retention rules do. A new store's first
-     * appends may arrive before the supervisor's message that the format was raised. */
-    events->rules_apply |= req->proposal != 0 && events->rules->count > 0;
     bool may_trim =
-        !scratch->deletes_or_trims && (req->deletes.len > 0 || events->rules_apply ||
+        !scratch->deletes_or_trims && (req->deletes.len > 0 || events->rules->count > 0 ||
                                        events_timers(events)->retentions.by_stream.count > 0);
     const bool has_schedules = events_timers(events)->schedules.by_stream.count > 0;
     struct span asks = req->deletes;

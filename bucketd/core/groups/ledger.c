@@ -65,8 +65,7 @@ static bool snapshot_is_due(const struct ledger *ledger)
            ledger->unsaved_segments >= SNAPSHOT_DUE_SEGMENTS;
 }
 
-void ledger_init(struct ledger *ledger, struct env *env, const struct wal *wal,
-                 bool may_have_groups)
+void ledger_init(struct ledger *ledger, struct env *env, const struct wal *wal)
 {
     const struct wal_config *config = wal_settings(wal);
     struct groups none = {.bucket = config->bucket,
@@ -74,7 +73,6 @@ void ledger_init(struct ledger *ledger, struct env *env, const struct wal *wal,
                           .partition_count = config->partition_count};
     *ledger = (struct ledger){.env = env,
                               .wal = wal,
-                              .may_have_groups = may_have_groups,
                               .prunings_left = 1,
                               .committed = none,
                               .newest = none,
@@ -91,10 +89,7 @@ void ledger_release(struct ledger *ledger)
 
 /* --- a start --- */
 
-/* Loads the state before `segment`, the newest one. Segments of older versions have no snapshot.
- * While the data directory's format number is from before consumer groups (!may_have_groups), the
- * log has none, so an empty snapshot is written at once. Without it, a start would have to read all
- * segments as soon as the node has raised that number. */
+/* Loads the state before `segment`, the newest one. */
 void ledger_begin(struct ledger *ledger, uint64_t segment, const struct wal_point *before)
 {
     if (segment == 0)
@@ -106,17 +101,12 @@ void ledger_begin(struct ledger *ledger, uint64_t segment, const struct wal_poin
             ERR_OK &&
         is_same_end(&end, before))
         return;
-    groups_clear(&ledger->committed);
-    timer_table_clear(&ledger->timers);
-    if (ledger->may_have_groups)
-        rebuild(ledger, segment, before);
-    else
-        write_now(ledger, segment - 1, before);
+    rebuild(ledger, segment, before);
 }
 
 void ledger_open(struct ledger *ledger, bool damaged)
 {
-    if (damaged && ledger->may_have_groups)
+    if (damaged)
         lose(ledger, "the newest segment is damaged");
     /* Only recovery defers changes of schedules to a backlog (timers/table.h). */
     ledger->timers.defers_from = 0;

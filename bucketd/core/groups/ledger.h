@@ -17,14 +17,12 @@
 #include "bucketd/core/log/uncommitted.h"
 #include "bucketd/core/timers/table.h"
 
-/* The first three fields are set by ledger_init. */
+/* The first two fields are set by ledger_init. */
 struct ledger {
     struct env *env;
     const struct wal *wal;
-    bool may_have_groups; /* false: the data's format says that the log has none so far */
 
-    uint64_t hash_seed;   /* set by the bucket, as is the next */
-    bool may_have_timers; /* as may_have_groups, but it follows a format that rises */
+    uint64_t hash_seed; /* set by the bucket */
     struct groups committed, newest;
     bool has_newest;
     struct timer_table timers;
@@ -39,8 +37,7 @@ struct ledger {
 };
 
 /* Call it before wal_open. */
-void ledger_init(struct ledger *ledger, struct env *env, const struct wal *wal,
-                 bool may_have_groups);
+void ledger_init(struct ledger *ledger, struct env *env, const struct wal *wal);
 void ledger_release(struct ledger *ledger);
 /* Recovery calls this to load the groups as they were before this segment. */
 void ledger_begin(struct ledger *ledger, uint64_t segment, const struct wal_point *before);

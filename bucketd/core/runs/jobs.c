@@ -88,13 +88,6 @@ void run_jobs_release(struct run_jobs *jobs)
     run_erasures_clear(&jobs->batch);
 }
 
-void run_jobs_set_content(struct run_jobs *jobs, enum run_content content)
-{
-    if (content != jobs->config.content)
-        runs_void(jobs->config.runs, 0);
-    jobs->config.content = content;
-}
-
 uint64_t run_jobs_turn(struct run_jobs *jobs, uint64_t now_ns, bool may_merge)
 {
     const struct runs *runs = jobs->config.runs;

@@ -17,8 +17,8 @@
 
 struct run_jobs_config {
     struct runs *runs;
-    enum run_content content; /* never RUN_CONTENT_AUTO */
-    uint64_t file_bytes;      /* the size limit of a run's files */
+    enum run_content content;
+    uint64_t file_bytes; /* the size limit of a run's files */
     void *ctx;
     /* Reports that events of this segment can't be read. */
     void (*on_damage)(void *ctx, uint64_t segment);
@@ -50,8 +50,6 @@ void run_jobs_init(struct run_jobs *jobs, const struct run_jobs_config *config,
 /* Opens the runs. Call it after segments_open. */
 void run_jobs_open(struct run_jobs *jobs);
 void run_jobs_release(struct run_jobs *jobs);
-/* Sets what runs store. A change drops all existing runs. */
-void run_jobs_set_content(struct run_jobs *jobs, enum run_content content);
 /* Reports the backlog to the rate limiter, and returns the result of scheduler_turn. */
 uint64_t run_jobs_turn(struct run_jobs *jobs, uint64_t now_ns, bool may_merge);
 

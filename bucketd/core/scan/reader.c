@@ -362,7 +362,7 @@ static enum err judge_by_query(struct scans *scans, struct reader *reader,
     const bool is_erased = (event->more & MORE_EMPTIED) != 0;
     const bool passes = filter_passes(filter, FILTER_EVENT(event));
     bool is_deleted = (is_erased && filter->has_key) || is_hidden(reader, event);
-    if (passes && !is_deleted && filter->has_key && scans->deletions->possible) {
+    if (passes && !is_deleted && filter->has_key) {
         const enum err err = find_deletion(scans, reader, event, &is_deleted);
         if (err != ERR_OK)
             return err;

@@ -101,8 +101,7 @@ static inline bool scans_withhold(const struct scans *scans, const struct event_
  * A sole replica refuses only if it is used for deletions. */
 static inline bool scans_suspect_holes(const struct scans *scans)
 {
-    const struct deletions *deletions = scans->deletions;
-    return deletions->possible && (scans->has_replicas || deletions_are_used(deletions));
+    return scans->has_replicas || deletions_are_used(scans->deletions);
 }
 
 /* Where an event's record begins. `position` is its offset in the segment's file. */

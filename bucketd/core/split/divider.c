@@ -129,7 +129,6 @@ static void begin_term(struct split *split)
                                 .copied_idx = groups->records.copied};
     share->config = events->config;
     share->log = (struct share_log){events, last_of, add_short, add_transaction};
-    share->marks_erasures = true;
     for (size_t i = 0; i < groups_count(groups); i++)
         share->has_group[groups_at(groups, i)->number] = true;
     for (const struct hold *hold = NULL;

@@ -123,7 +123,7 @@ static enum err add_transaction(struct share *share, const struct wal_entry *ent
         err = share->log.add_short(share->log.ctx, ENTRY_NOOP, term, (struct span){0});
     if (err == ERR_OK && event.view.position != 0 && share->marked_term != term)
         err = add_bound(share, term, POSITION_OLD_END);
-    if (err == ERR_OK && share->marks_erasures && may_erase(&event.view))
+    if (err == ERR_OK && may_erase(&event.view))
         err = add_mark(share, term, share->log.last(share->log.ctx).idx + 2);
     return err == ERR_OK ? add_events(share, entry, emptied) : err;
 }

@@ -4,7 +4,7 @@
  *
  *   a transaction   goes to the child with its partition, byte for byte. Only "entry" in the
  *                   metadata of `$deletions` changes: it is the event's idx in the child.
- *                   With `marks_erasures`, a CHANGE_DIVIDED precedes each erasure, so every prefix
+ *                   A CHANGE_DIVIDED precedes each erasure, so every prefix
  *                   of the log has the marks of its erasures (proto/receipts.h). The other children
  *                   share in an erasure through their heritage (deletion/deletions.h)
  *   BOUND           goes to all children
@@ -39,7 +39,6 @@ struct share_log {
 struct share {
     const struct wal_config *config; /* the child's configuration */
     struct share_log log;
-    bool marks_erasures;
 
     uint64_t marked_idx;        /* the entry that the last CHANGE_DIVIDED names, or 0 */
     uint64_t marked_term;       /* the last term with the BOUND for the parent's lane */

@@ -17,8 +17,7 @@
  * Retention may be turned on for events that are already stored, so a bucket without it has records
  * too. But such a bucket writes one only when it has just committed events, or stops.
  *
- * A record is logged among the changes of consumer groups, so it needs their data format
- * (`may_have_groups`). */
+ * A record is logged among the changes of consumer groups. */
 #include "bucketd/core/write/write.h"
 
 #include <inttypes.h>
@@ -59,15 +58,14 @@ static uint64_t clock_ms_at(uint64_t now_ns)
 static bool has_retention(const struct writer *writer)
 {
     const struct timer_table *timers = events_timers(writer->events);
-    return (writer->events->rules_apply && writer->expiry.shortest_ms != UINT64_MAX) ||
+    return (writer->events->rules->count > 0 && writer->expiry.shortest_ms != UINT64_MAX) ||
            timers->retentions.by_stream.count > timers->settings.inactive;
 }
 
-/* A record without retention needs the data format of groups, and a log with positions. */
+/* A record without retention needs a log with positions. */
 static bool may_record_plainly(const struct writer *writer, uint64_t now_ms)
 {
-    return writer->consumers->ledger->may_have_groups && writer->events->partitions.reached != 0 &&
-           writer->aging.started_ms != 0 &&
+    return writer->events->partitions.reached != 0 && writer->aging.started_ms != 0 &&
            now_ms - writer->aging.started_ms >= PLAIN_RECORD_MS_MIN;
 }
 

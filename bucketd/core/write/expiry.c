@@ -148,7 +148,7 @@ static bool look(struct writer *writer, uint64_t now)
     expiry->looked_ns = now;
     expiry->is_outdated = false;
     expiry->left_below = 0;
-    if (!events->rules_apply || raft_is_damaged(events->raft))
+    if (events->rules->count == 0 || raft_is_damaged(events->raft))
         return false;
     const uint64_t newest = wal_durable(events->wal).segment;
     const uint64_t start = point_before(events, newest);

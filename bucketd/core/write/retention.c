@@ -28,8 +28,7 @@ bool retention_check(struct writer *writer, uint32_t link, const struct msg_appe
         return false;
     /* A setting that can't be read must be replaced or removed all the same. */
     const struct ledger *ledger = writer->consumers->ledger;
-    const bool had_one = err != ERR_OK || (ledger->lost && ledger->may_have_timers) ||
-                         stored_retention_is_set(&before);
+    const bool had_one = err != ERR_OK || ledger->lost || stored_retention_is_set(&before);
     if (ask->kind == DELETION_CONFIGURE) {
         change.retention =
             (struct rec_stream_retention){.max_len = ask->number,

@@ -211,19 +211,15 @@ static bool add_conditions(struct build *build, struct args clauses)
     return is_right;
 }
 
-/* Checks the data format and the appends, and plans the transaction. The format matters because an
- * older leader would skip the guards that it doesn't know. */
+/* Checks the appends, and plans the transaction. */
 static enum handled admit(struct commit *commit)
 {
     struct exec *exec = &commit->exec;
     struct request *request = exec->request;
-    enum handled handled = append_check_format(request, DATA_FORMAT_COMMITS);
-    if (handled == HANDLED_LATER && exec->append_count > 0)
-        handled = append_check(request);
+    const enum handled handled = exec->append_count > 0 ? append_check(request) : HANDLED_LATER;
     if (handled != HANDLED_LATER)
         return handled;
-    if (!group_acks_pack(&exec->acks, request))
-        return HANDLED_DONE;
+    group_acks_pack(&exec->acks);
     return exec_member_count(exec) > 0 ? exec_appends_plan(exec) : HANDLED_LATER;
 }
 

@@ -52,8 +52,8 @@ void commit_release_keys(struct commit *commit);
 /* The command will be marked as deciding (netd/clients/replies.h). */
 bool commit_is_deciding(const struct command *command, const struct resp_arg *arguments,
                         uint32_t count);
-/* Applies the options to a read. HANDLED_LATER: it may begin. */
-enum handled commit_begin_read(struct request *request, const struct deciding_args *deciding);
+/* Applies the options to a read. */
+void commit_begin_read(struct request *request, const struct deciding_args *deciding);
 /* Replies with the stream's page and its state, as request->range.then. */
 void commit_answer_state(struct request *request);
 /* Writes the field `token` of a page that this lookup has read. */

@@ -19,7 +19,6 @@
 #include <stdio.h>
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "netd/commands/lookup.h"
 #include "proto/deletion.h"
 #include "proto/filter.h"
@@ -58,14 +57,12 @@ bool commit_is_deciding(const struct command *command, const struct resp_arg *ar
     return strcmp(command->name, "ECOMMIT") == 0;
 }
 
-enum handled commit_begin_read(struct request *request, const struct deciding_args *deciding)
+void commit_begin_read(struct request *request, const struct deciding_args *deciding)
 {
     request->has_level = deciding->has_level;
     request->level = deciding->level;
-    if (!deciding->wants_state)
-        return HANDLED_LATER;
-    request_mark_deciding(request);
-    return lookup_demand_upgrade(request, DATA_FORMAT_COMMITS);
+    if (deciding->wants_state)
+        request_mark_deciding(request);
 }
 
 /* Runs after the page of events was read. scan->from is then the version after the page, and

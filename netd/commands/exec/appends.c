@@ -11,7 +11,6 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "netd/commands/append.h"
 #include "netd/commands/exec/exec.h"
 #include "netd/commands/policy.h"
@@ -127,7 +126,8 @@ static enum handled prepare_acks(struct exec *exec, struct buf *error)
         if (handled != HANDLED_LATER)
             return handled;
     }
-    return group_acks_pack(&exec->acks, exec->request) ? HANDLED_LATER : HANDLED_DONE;
+    group_acks_pack(&exec->acks);
+    return HANDLED_LATER;
 }
 
 /* Checks that the transaction may take two phases, as append_check does for one entry. */
@@ -146,16 +146,14 @@ static enum handled admit_keys(struct exec *exec)
         request_error(request, "MAXSIZE", buf_span(&services->error));
         return HANDLED_DONE;
     }
-    if (!coordinator_has_room(services->coordinator))
-        return clients_stall(services->clients, request->replies->client), HANDLED_STALL;
     const struct rec_prepared_key *keys = BUF_ITEMS(struct rec_prepared_key, &exec->keys.list);
-    for (uint32_t i = 0; i < key_count(exec); i++) {
-        const enum handled handled =
-            append_check_partition(request, partition_of_key(exec, &keys[i].partition_key));
-        if (handled != HANDLED_LATER)
-            return handled;
-    }
-    return append_check_format(request, DATA_FORMAT_TRANSACTIONS);
+    bool has_room = coordinator_has_room(services->coordinator);
+    for (uint32_t i = 0; has_room && i < key_count(exec); i++)
+        has_room = append_has_room(services, partition_of_key(exec, &keys[i].partition_key));
+    if (has_room)
+        return HANDLED_LATER;
+    clients_stall(services->clients, request->replies->client);
+    return HANDLED_STALL;
 }
 
 void exec_appends_send(struct exec *exec)

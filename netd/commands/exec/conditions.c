@@ -49,8 +49,6 @@ enum handled exec_conditions_prepare(struct exec *exec, struct buf *error)
             request_error(request, "INVALIDARG", buf_span(error));
             return HANDLED_DONE;
         }
-        /* An older leader would ignore the condition, and append. */
-        append_need_format(request, DATA_FORMAT_TAGS);
     }
     return HANDLED_LATER;
 }

@@ -9,7 +9,6 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "common/partition_map.h"
 #include "common/stream_name.h"
 #include "netd/commands/command.h"
@@ -61,8 +60,6 @@ enum handled cmd_etransactions(struct request *request, struct args *args)
     if (!(settles ? parse_settle(args, &task) : parse_list(args, &task)))
         return HANDLED_FAILED;
     struct services *services = request->services;
-    if (!lookup_nodes_know(request, DATA_FORMAT_TRANSACTIONS))
-        return HANDLED_DONE;
     task.job = coordinator_list_holds(
         services->coordinator, task.count,
         &(struct holds_request){.deadline_ms = deadline_in(request, LIST_WAIT_MS),

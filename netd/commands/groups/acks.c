@@ -64,21 +64,14 @@ void group_acks_add_ticket(struct group_acks *acks, const struct key *key, struc
     BUF_PUSH(struct ack_id, &acks->ids, id);
 }
 
-bool group_acks_pack(struct group_acks *acks, struct request *request)
+void group_acks_pack(struct group_acks *acks)
 {
     struct ack_id *ids = BUF_ITEMS(struct ack_id, &acks->ids);
     size_t count = BUF_COUNT(struct ack_id, &acks->ids);
     if (count == 0)
-        return true;
-    /* An older bucket would store the events without looking at the acknowledgements. */
-    if (!group_may_exist(request->services)) {
-        request_error(request, "NOGROUP",
-                      span_str("No such consumer group: none was ever created here"));
-        return false;
-    }
+        return;
     qsort_r(ids, count, sizeof *ids, compare_ids, acks->commands.ptr);
     pack_sorted(acks);
-    return true;
 }
 
 bool group_acks_are_in(const struct group_acks *acks, uint32_t partition)

@@ -18,9 +18,8 @@ enum handled group_acks_add(struct group_acks *acks, const struct services *serv
 /* The same for an ACK of ECOMMIT. */
 void group_acks_add_ticket(struct group_acks *acks, const struct key *key, struct span group,
                            const struct rec_group_ticket *ticket);
-/* Fills `packed` for the request's appends. False: they can't go together, and the error is
- * written. */
-bool group_acks_pack(struct group_acks *acks, struct request *request);
+/* Fills `packed` for the request's appends. */
+void group_acks_pack(struct group_acks *acks);
 bool group_acks_are_in(const struct group_acks *acks, uint32_t partition);
 /* Returns the next XACK's reply, once the transaction is stored. */
 uint64_t group_acks_next_reply(struct group_acks *acks);

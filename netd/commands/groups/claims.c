@@ -66,8 +66,6 @@ static enum handled start_pending(struct group_work *work, struct args *args)
     int64_t idle_ms = 0, count;
     if (!group_take_names(work, args))
         return HANDLED_FAILED;
-    if (!group_nodes_know(work))
-        return HANDLED_DONE;
     if (args->left == 0) {
         group_summarise(work);
         return HANDLED_LATER;
@@ -117,15 +115,11 @@ static enum handled start_claim(struct group_work *work, struct args *args)
 {
     if (!group_take_names(work, args) || !args_claimer(args, "XCLAIM", &work->req))
         return HANDLED_FAILED;
-    const enum handled handled = group_take_tickets(work, args);
-    if (handled != HANDLED_LATER)
-        return handled;
-    if (!args_claim(args, &work->key, &work->places, &work->req.flags))
+    if (!group_take_tickets(work, args) ||
+        !args_claim(args, &work->key, &work->places, &work->req.flags))
         return HANDLED_FAILED;
     if (work->tickets.len > 0 && (work->req.flags & GROUP_JUST_IDS) == 0)
         return command_refuse(work->request, "ERR", "a ticket can only be renewed: add JUSTID");
-    if (!group_nodes_know(work))
-        return HANDLED_DONE;
     work->claimed = write_claim;
     claim(work);
     return HANDLED_LATER;
@@ -138,8 +132,6 @@ static enum handled start_autoclaim(struct group_work *work, struct args *args)
         !args_place_from(args, &work->key, &from) ||
         !args_autoclaim(args, &work->wanted, &work->req.flags))
         return HANDLED_FAILED;
-    if (!group_nodes_know(work))
-        return HANDLED_DONE;
     work->claimed = write_autoclaim;
     /* The cursor is the next pending event, however long that has been idle. */
     work->idle_ms = work->req.idle_ms;

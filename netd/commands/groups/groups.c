@@ -5,7 +5,6 @@
  *
  * A bucket's count is 1 if it has created or destroyed the group, or added the consumer. For the
  * other commands it is the number of pending events concerned. */
-#include "common/data_format.h"
 #include "netd/commands/append.h"
 #include "netd/commands/args/group_config.h"
 #include "netd/commands/groups/work.h"
@@ -16,7 +15,6 @@ static group_starter start_group, start_at, start_ack, start_nack;
 static group_step on_looked_up, on_created, on_configured, on_changed, on_acknowledged,
     on_given_back;
 static bool has_come(const struct group_work *work, struct buf *error);
-static enum handled check_format(const struct group_work *work);
 static bool has_one_filter(struct group_work *work);
 static void add_word(void *ctx, struct span word);
 static bool is_complete(struct group_work *work);
@@ -61,10 +59,8 @@ static enum handled start_group(struct group_work *work, struct args *args)
         return HANDLED_FAILED;
     if (op <= GROUP_MOVE)
         return start_at(work, args);
-    const enum handled handled = check_format(work);
-    if (handled == HANDLED_LATER)
-        group_ask(work, op == CONFIG ? on_configured : on_changed);
-    return handled;
+    group_ask(work, op == CONFIG ? on_configured : on_changed);
+    return HANDLED_LATER;
 }
 
 /* Starts CREATE or SETID. As in Redis, a group that exists is BUSYGROUP with any well-formed id,
@@ -88,12 +84,10 @@ static enum handled start_at(struct group_work *work, struct args *args)
         return HANDLED_STALL;
     }
     if (is_valid && (!has_position || has_come(work, args->error))) {
-        const enum handled handled = check_format(work);
-        if (handled == HANDLED_LATER)
-            group_ask(work, req->op == GROUP_CREATE ? on_created : on_changed);
-        return handled;
+        group_ask(work, req->op == GROUP_CREATE ? on_created : on_changed);
+        return HANDLED_LATER;
     }
-    if (!may_be_busy || work->request->services->formats.own < group_format(&work->key))
+    if (!may_be_busy)
         return HANDLED_FAILED;
     buf_append_span(&work->entries, buf_span(args->error));
     *req = (struct msg_group_req){
@@ -132,26 +126,6 @@ static bool has_come(const struct group_work *work, struct buf *error)
                "%lu is a time in the future (it is %lu now): a group begins at $ at the latest",
                position / POSITIONS_PER_MS, now_ms);
     return false;
-}
-
-/* Checks that the data format allows what the request stores, and that all nodes understand the
- * request. Returns HANDLED_LATER if it may be sent, as append_check_format does. */
-static enum handled check_format(const struct group_work *work)
-{
-    const struct msg_group_req *req = &work->req;
-    const bool has_position = (req->flags & GROUP_AFTER_POSITION) != 0;
-    const bool stores_config = req->op == GROUP_CONFIGURE ? req->number != 0 : req->config.len > 0;
-    uint32_t stored = req->op == GROUP_CREATE ? group_format(&work->key) : 0;
-    if (stores_config || (req->flags & GROUP_DELAY) != 0)
-        stored = DATA_FORMAT_WORKERS;
-    else if (has_position && stored < DATA_FORMAT_ORDER)
-        stored = DATA_FORMAT_ORDER;
-    if ((has_position || req->op == GROUP_CONFIGURE) &&
-        !lookup_nodes_know(work->request, DATA_FORMAT_WORKERS))
-        return HANDLED_DONE;
-    if (stored != 0)
-        return append_check_format(work->request, stored);
-    return group_nodes_know(work) ? HANDLED_LATER : HANDLED_DONE;
 }
 
 static void on_created(struct group_work *work)
@@ -262,14 +236,9 @@ static bool is_complete(struct group_work *work)
 static enum handled start_ack(struct group_work *work, struct args *args)
 {
     work->req.op = GROUP_ACK;
-    const enum handled handled =
-        group_take_names(work, args) ? group_take_tickets(work, args) : HANDLED_FAILED;
-    if (handled != HANDLED_LATER)
-        return handled;
-    if (!args_places(args, &work->key, &work->places))
+    if (!group_take_names(work, args) || !group_take_tickets(work, args) ||
+        !args_places(args, &work->key, &work->places))
         return HANDLED_FAILED;
-    if (!group_nodes_know(work))
-        return HANDLED_DONE;
     group_ask_places(work, on_acknowledged);
     return HANDLED_LATER;
 }
@@ -289,13 +258,10 @@ static enum handled start_nack(struct group_work *work, struct args *args)
     struct args ids;
     if (!group_take_names(work, args) || !args_nack(args, &work->req, &ids))
         return HANDLED_FAILED;
-    enum handled handled = group_take_tickets(work, &ids);
-    if (handled == HANDLED_LATER)
-        handled =
-            args_places(&ids, &work->key, &work->places) ? check_format(work) : HANDLED_FAILED;
-    if (handled == HANDLED_LATER)
-        group_ask_places(work, on_given_back);
-    return handled;
+    if (!group_take_tickets(work, &ids) || !args_places(&ids, &work->key, &work->places))
+        return HANDLED_FAILED;
+    group_ask_places(work, on_given_back);
+    return HANDLED_LATER;
 }
 
 static void on_given_back(struct group_work *work)

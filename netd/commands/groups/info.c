@@ -56,8 +56,6 @@ static enum handled start_groups(struct group_work *work, struct args *args)
     if (!args_group_key(args, work->request->services->config->partition.count, &key))
         return HANDLED_FAILED;
     group_set_key(work, &key);
-    if (!group_nodes_know(work))
-        return HANDLED_DONE;
     work->req.op = GROUP_INFO;
     work->req.flags = GROUP_ALL;
     group_ask(work, on_groups);
@@ -99,8 +97,6 @@ static enum handled start_consumers(struct group_work *work, struct args *args)
 {
     if (!group_take_names(work, args))
         return HANDLED_FAILED;
-    if (!group_nodes_know(work))
-        return HANDLED_DONE;
     work->req.op = GROUP_INFO;
     group_ask(work, on_consumers);
     return HANDLED_LATER;

@@ -12,8 +12,6 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/data_format.h"
-#include "netd/commands/append.h"
 #include "netd/commands/block.h"
 #include "netd/commands/groups/work.h"
 #include "netd/resp/entry.h"
@@ -126,16 +124,6 @@ static enum handled start(struct group_work *work, struct args *args)
     if (!args_group_name(&xread.names, &work->req.group) ||
         !args_consumer(&xread.names, &work->req.consumer) || !take_sources(work, args))
         return HANDLED_FAILED;
-    for (uint32_t i = 0; i < count; i++) {
-        const struct key *key = &reading->sources[i].key;
-        if (formats_are_known(&services->formats, group_format(key), args->error))
-            continue;
-        group_set_key(work, key);
-        group_refuse(work, GROUP_NO_GROUP);
-        return HANDLED_DONE;
-    }
-    if (xread.claims && !lookup_nodes_know(request, DATA_FORMAT_WORKERS))
-        return HANDLED_DONE;
     reading->flags |= xread.claims ? GROUP_TAKE_IDLE : 0;
     const enum handled handled = xread.form.count > 0 ? take_fields(work, &xread) : HANDLED_LATER;
     if (handled != HANDLED_LATER)
@@ -177,8 +165,7 @@ static bool take_sources(struct group_work *work, struct args *args)
     return true;
 }
 
-/* Takes the option FIELDS, whose replies have tickets: ids with the token of one delivery. The data
- * format rises now, so that the ECOMMIT of a ticket can't be refused for it. */
+/* Takes the option FIELDS, whose replies have tickets: ids with the token of one delivery. */
 static enum handled take_fields(struct group_work *work, const struct xread_args *xread)
 {
     struct group_reading *reading = work->reading;
@@ -189,7 +176,7 @@ static enum handled take_fields(struct group_work *work, const struct xread_args
     reading->form = xread->form;
     reading->form.proto = (uint8_t)work->request->proto;
     reading->flags |= GROUP_COUNTS;
-    return append_check_format(work->request, DATA_FORMAT_COMMITS);
+    return HANDLED_LATER;
 }
 
 /* --- a pass --- */

@@ -29,10 +29,8 @@ static enum handled start(struct group_work *work, struct args *args)
         !args_end(args))
         return HANDLED_FAILED;
     group_set_key(work, &all);
-    const enum handled handled = lookup_demand_upgrade(work->request, DATA_FORMAT_COMMITS);
-    if (handled == HANDLED_LATER)
-        group_ask(work, on_listed);
-    return handled;
+    group_ask(work, on_listed);
+    return HANDLED_LATER;
 }
 
 static void on_listed(struct group_work *work)

@@ -7,7 +7,6 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "common/partition_map.h"
 #include "netd/resp/entry.h"
 
@@ -102,28 +101,28 @@ void group_set_key(struct group_work *work, const struct key *key)
     work->req.key = buf_span(&work->key_text);
 }
 
-enum handled group_take_tickets(struct group_work *work, struct args *args)
+bool group_take_tickets(struct group_work *work, struct args *args)
 {
     struct rec_group_ticket tickets[GROUP_EVENTS_MAX];
     size_t count = 0;
     for (; args_is_ticket(args) && count < GROUP_EVENTS_MAX; count++) {
         struct rec_group_ticket *ticket = &tickets[count];
         if (!args_ticket(args, &work->key, ticket))
-            return HANDLED_FAILED;
+            return false;
         BUF_PUSH(struct group_place, &work->places,
                  ((struct group_place){(uint32_t)ticket->partition, ticket->number}));
     }
     if (count == 0)
-        return HANDLED_LATER;
+        return true;
     if (args_is_ticket(args) || args_is_entry_id(args)) {
         buf_printf(args->error, "expected either ids, or at most %u tickets", GROUP_EVENTS_MAX);
-        return HANDLED_FAILED;
+        return false;
     }
     qsort(tickets, count, sizeof *tickets, compare_tickets);
     for (size_t i = 0; i < count; i++)
         rec_pack_group_ticket(&work->tickets, &tickets[i]);
     work->req.tickets = buf_span(&work->tickets);
-    return lookup_demand_upgrade(work->request, DATA_FORMAT_COMMITS);
+    return true;
 }
 
 static int compare_tickets(const void *a, const void *b)
@@ -131,21 +130,6 @@ static int compare_tickets(const void *a, const void *b)
     const struct rec_group_ticket *x = a, *y = b;
     return place_compare(&(struct group_place){(uint32_t)x->partition, x->number},
                          &(struct group_place){(uint32_t)y->partition, y->number});
-}
-
-enum data_format group_format(const struct key *key)
-{
-    return key_is_tag(key) ? DATA_FORMAT_TAGS : DATA_FORMAT_GROUPS;
-}
-
-bool group_nodes_know(const struct group_work *work)
-{
-    return lookup_nodes_know(work->request, group_format(&work->key));
-}
-
-bool group_may_exist(const struct services *services)
-{
-    return services->formats.own >= DATA_FORMAT_GROUPS;
 }
 
 /* --- questions --- */

@@ -8,7 +8,6 @@
  *   info.c    XINFO GROUPS and CONSUMERS, INFO groups, XPENDING's summary */
 #pragma once
 
-#include "common/data_format.h"
 #include "netd/commands/args/groups.h"
 #include "netd/commands/lookup.h"
 
@@ -55,15 +54,8 @@ void group_free(struct group_work *work);
 bool group_take_names(struct group_work *work, struct args *args);
 void group_set_key(struct group_work *work, const struct key *key);
 /* Takes tickets as long as there are any, and adds their events to work->places. Ids may not follow
- * them. HANDLED_LATER: they are right, or there is none. */
-enum handled group_take_tickets(struct group_work *work, struct args *args);
-/* False, and -TRYAGAIN is written: some node runs a version without groups of this key. */
-bool group_nodes_know(const struct group_work *work);
-/* The data format that a group of this key needs. */
-enum data_format group_format(const struct key *key);
-
-/* The data directory's format allows groups: then all nodes know them. */
-bool group_may_exist(const struct services *services);
+ * them. False: one is wrong, and args->error says why. */
+bool group_take_tickets(struct group_work *work, struct args *args);
 
 /* Returns the number of the key's buckets, which begin at *ret_first. */
 uint32_t group_buckets(const struct group_work *work, uint32_t *ret_first);

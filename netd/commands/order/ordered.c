@@ -3,31 +3,11 @@
  * then runs. */
 #include "netd/commands/order/ordered.h"
 
-#include "common/data_format.h"
-#include "netd/commands/append.h"
 #include "netd/commands/block.h"
-#include "netd/commands/lookup.h"
 #include "netd/commands/order/read.h"
-#include "proto/filter.h"
 
 static enum handled start(struct request *request, const struct ordered_args *asked);
-static enum handled admit_projecting(struct request *request, struct args *args,
-                                     struct ordered_args *asked);
-
-enum handled ordered_admit(struct request *request, const struct key *key)
-{
-    if (key_is_tag(key) && !lookup_nodes_know(request, DATA_FORMAT_TAGS))
-        return HANDLED_DONE;
-    return append_check_format(request, DATA_FORMAT_ORDER);
-}
-
-/* A command within EXEC can't wait. It shows the positions that its events have and will keep. */
-enum handled ordered_admit_form(struct request *request, const struct event_form *form)
-{
-    const bool in_exec = request->replies->bytes_max != 0;
-    return reply_shows_position(form) && !in_exec ? append_check_format(request, DATA_FORMAT_ORDER)
-                                                  : HANDLED_LATER;
-}
+static bool check_projecting(struct args *args, struct ordered_args *asked);
 
 bool ordered_is_asked(const struct command *command, struct args args)
 {
@@ -92,37 +72,29 @@ enum handled ordered_escan(struct request *request, struct args *args)
         asked.block = options.block && !asked.range.reverse;
         asked.block_ms = options.block_ms;
         asked.projecting = options.projecting;
-        handled = admit_projecting(request, args, &asked);
+        if (check_projecting(args, &asked))
+            handled = start(request, &asked);
     }
-    if (handled == HANDLED_LATER)
-        handled = start(request, &asked);
     buf_release(&options.filter);
     return handled;
 }
 
 static enum handled start(struct request *request, const struct ordered_args *asked)
 {
-    if (filter_list_is_query(asked->filter) && !lookup_nodes_know(request, DATA_FORMAT_TAGS))
-        return HANDLED_DONE;
-    const enum handled handled = ordered_admit(request, &asked->key);
-    if (handled == HANDLED_LATER)
-        ordered_read_start(request, asked);
-    return handled;
+    ordered_read_start(request, asked);
+    return HANDLED_LATER;
 }
 
-static enum handled admit_projecting(struct request *request, struct args *args,
-                                     struct ordered_args *asked)
+static bool check_projecting(struct args *args, struct ordered_args *asked)
 {
     const struct projecting_args *options = &asked->projecting;
     if (asked->range.reverse && (options->has_checkpoint || options->wants_deletions ||
                                  options->wants_whole || options->reader.len > 0))
-        return args_fail(args, "AFTER, DELETIONS, WHOLE and READER only read forwards"),
-               HANDLED_FAILED;
+        return args_fail(args, "AFTER, DELETIONS, WHOLE and READER only read forwards");
     if (!options->has_checkpoint)
-        return HANDLED_LATER;
+        return true;
     if (asked->range.from != 0)
-        return args_fail(args, "AFTER says where the range begins: expected - as its start"),
-               HANDLED_FAILED;
+        return args_fail(args, "AFTER says where the range begins: expected - as its start");
     asked->range.from = min_u64(options->checkpoint.position + 1, POSITION_MAX);
-    return append_check_format(request, DATA_FORMAT_COMMITS);
+    return true;
 }

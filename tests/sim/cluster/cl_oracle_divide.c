@@ -103,8 +103,7 @@ static void divide(struct oracle *oracle, struct whole_log *parent, uint32_t chi
                                        .segments = parent->segments,
                                        .last_idx = parent->end.last_idx,
                                        .children = children,
-                                       .child_count = child_count,
-                                       .marks_erasures = true};
+                                       .child_count = child_count};
     uint64_t segment = 0;
     const enum err err = division_run(&task, &segment);
     if (err != ERR_OK)

@@ -173,7 +173,6 @@ static void draw_groups(struct cl_swarm *swarm, int plant, struct prng *prng)
             : plant >= PLANT_GROUP_ANSWERS_EARLY && plant <= PLANT_GROUP_LOOKS_TOO_FAR;
     swarm->workload.groups |=
         plant == PLANT_DIVIDED_CHANGES_LOST || plant == PLANT_DIVIDED_RENUMBERED;
-    config->may_have_groups = swarm->workload.groups;
 }
 
 static void draw_deletions(struct cl_swarm *swarm, struct prng *prng)
@@ -183,7 +182,6 @@ static void draw_deletions(struct cl_swarm *swarm, struct prng *prng)
     workload->delete_chance = PICK(prng, 20000, 100000, 300000);
     workload->trim_chance = PICK(prng, 0, 30000, 300000);
     workload->erase_chance = PICK(prng, 300000, 700000, 1000000);
-    config->may_have_deletions = true;
     /* Each round and each quarter of an age ends a segment, and many segments cost much time. */
     uint64_t run_ms = swarm->storms * (swarm->storm_ns_max + swarm->calm_ns_max) / MS;
     uint64_t age_ms = run_ms / PICK(prng, 2, 6) + 500;

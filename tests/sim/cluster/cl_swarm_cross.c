@@ -159,7 +159,7 @@ static void suit_workload(struct cl_swarm *swarm, unsigned need)
     if ((need & NEEDS_TOKENS) != 0)
         workload->repeat_chance = workload->copy_chance = 300000;
     if ((need & NEEDS_GROUPS) != 0) {
-        workload->groups = swarm->config.may_have_groups = true;
+        workload->groups = true;
         cross->window = 1;
     }
 }

@@ -175,10 +175,8 @@ static void follow(struct machine *machine, const struct msg_peer_hello *hello)
     machine->generation = hello->generation;
     machine_configure(machine, &config);
     PLANT(&config, machine->world->options.plant);
-    if (hello->listed != 0 && !PLANTED(&config, PLANT_FOLLOWER_UNLISTED)) {
-        machine->format = DATA_FORMAT_GROWTH;
-        roster_add_birth(&machine->roster, &config, machine->format);
-    }
+    if (hello->listed != 0 && !PLANTED(&config, PLANT_FOLLOWER_UNLISTED))
+        roster_add_birth(&machine->roster, &config, false);
     machine_make_buckets(machine, (uint32_t)hello->bucket_count);
 }
 
@@ -209,7 +207,6 @@ static void join(struct machine *machine)
     (void)roster_take_records(&machine->roster, reply->nodes);
     machine->directory = request.directory;
     machine->generation = GENERATION_NONE;
-    machine->format = max_u64(reply->format, machine->roster.is_even ? DATA_FORMAT_EVEN : 0);
     machine->is_empty = false;
     machine_make_buckets(machine, (uint32_t)reply->bucket_count);
 }

@@ -1,16 +1,16 @@
 /* Simulates one node ("machine") for the simulators of whole nodes. It runs the real core of netd,
  * the process that talks to clients and other nodes, gives it clocks and random bytes, and
  * schedules its ticks and its turns (event-loop iterations). It also stands in for the supervisor:
- * it starts and kills processes, and acts on netd's requests to raise the data format, store the
- * membership list (roster) or run a bucket ("hold").
+ * it starts and kills processes, and acts on netd's requests to store the membership list (roster)
+ * or run a bucket ("hold").
  *
  * struct machine has what survives a restart, and struct process is one incarnation of netd. A
  * process is never freed, so its timers may still fire, and check `has_ended`.
  *
- * A bucket is a Raft group, whose replicas are processes of their own (replica.c). The data format
- * is the version of what the node may store, and only rises. A generation identifies one set of
- * buckets. Staged replicas belong to the new buckets of a split, and a slot numbers the replicas,
- * the staged ones last. PLANT switches on the run's deliberate bug, if it has one. */
+ * A bucket is a Raft group, whose replicas are processes of their own (replica.c). A generation
+ * identifies one set of buckets. Staged replicas belong to the new buckets of a split, and a slot
+ * numbers the replicas, the staged ones last. PLANT switches on the run's deliberate bug, if it has
+ * one. */
 #include <stdlib.h>
 
 #include "common/config_keys.h"
@@ -33,8 +33,6 @@ static void start_netd(void *ctx, uint64_t unused);
 static void on_tick(void *ctx, uint64_t unused);
 static void plan_turn(struct process *process, uint64_t delay_ns);
 static void on_turn(void *ctx, uint64_t time_ns);
-static void raise_format(void *ctx, uint64_t format);
-static void store_list(struct machine *machine, struct span records);
 static void hold(void *ctx, uint64_t bucket);
 
 void machine_init(struct world *world, uint32_t index)
@@ -61,7 +59,6 @@ void machine_empty_disk(struct machine *machine)
     machine->is_empty = true;
     machine->roster = (struct roster){0};
     machine->directory = 0;
-    machine->format = DATA_FORMAT_FIRST;
     machine->generation = GENERATION_INITIAL;
     machine->is_disk_full = false;
     machine->staging = (struct staging){
@@ -137,7 +134,7 @@ struct child_args machine_next_args(struct machine *machine, uint32_t index)
                                .cluster_id = uuid_of_cluster(span_str("simulated")),
                                .had_log = machine->roster.count > 0,
                                .listed = machine->roster.count > 0,
-                               .format = machine->format,
+                               .format = DATA_FORMAT,
                                .generation = machine->generation,
                                .directory = machine->directory,
                                .is_unborn = machine->is_empty,
@@ -296,8 +293,7 @@ void machine_restart(struct machine *machine)
 struct disk_content machine_replace(struct machine *machine, uint64_t down_ns)
 {
     machine_cut_power(machine, down_ns);
-    struct disk_content disk = {.format = machine->format,
-                                .generation = machine->generation,
+    struct disk_content disk = {.generation = machine->generation,
                                 .directory = machine->directory,
                                 .roster = machine->roster,
                                 .staging = machine->staging,
@@ -315,7 +311,6 @@ void machine_mount(struct machine *machine, const struct disk_content *disk, uin
     (void)machine_replace(machine, down_ns);
     machine_make_buckets(machine, 0);
     machine->is_empty = false;
-    machine->format = disk->format;
     machine->generation = disk->generation;
     machine->directory = disk->directory;
     machine->roster = disk->roster;
@@ -379,11 +374,8 @@ static void on_turn(void *ctx, uint64_t time_ns)
     else if (wait_ms != UINT64_MAX)
         plan_turn(process, wait_ms * MS + POLL_NS);
     for (struct span rest = buf_span(&process->to_supervisor); msg_unpack(&rest, &msg) == ERR_OK;) {
-        if (msg.tag == TAG_format_needed)
-            sched_after(&world->sched, prng_range(&world->prng, MS, 20 * MS), raise_format,
-                        process->machine, msg.u.format_needed.format);
-        else if (msg.tag == TAG_nodes)
-            store_list(process->machine, msg.u.nodes.nodes);
+        if (msg.tag == TAG_nodes)
+            (void)roster_take_records(&process->machine->roster, msg.u.nodes.nodes);
         else if (msg.tag == TAG_split_plan)
             staging_on_plan(process->machine, &msg.u.split_plan);
         else if (msg.tag == TAG_change_reply && world->faults[FAULT_SPLIT])
@@ -395,33 +387,6 @@ static void on_turn(void *ctx, uint64_t time_ns)
                         msg.u.hold.bucket);
     }
     process->to_supervisor.len = 0;
-}
-
-static void raise_format(void *ctx, uint64_t format)
-{
-    struct machine *machine = ctx;
-    if (machine->is_off)
-        return;
-    machine->format = max_u64(machine->format, format);
-    for (uint32_t i = 0; i < machine_slots(machine); i++)
-        replica_on_format(machine_replica(machine, i));
-    if (machine->process == NULL)
-        return;
-    netd_on_format_raised(&machine->process->netd, machine->format);
-    process_wake(machine->process);
-}
-
-/* The membership list and its data format reach the disk in one write. The processes hear of that
- * later. A list that spreads replicas evenly (`is_even`) needs a later format. */
-static void store_list(struct machine *machine, struct span records)
-{
-    struct world *world = machine->world;
-    if (!roster_take_records(&machine->roster, records))
-        return;
-    machine->format =
-        max_u64(machine->format, machine->roster.is_even ? DATA_FORMAT_EVEN : DATA_FORMAT_GROWTH);
-    sched_after(&world->sched, prng_range(&world->prng, MS, 20 * MS), raise_format, machine,
-                machine->format);
 }
 
 static void hold(void *ctx, uint64_t bucket)

@@ -387,18 +387,6 @@ static void introduce(struct replica *replica)
     node_end(&replica->process);
 }
 
-/* The node's data format, the version of what it may store, has risen. */
-void replica_on_format(struct replica *replica)
-{
-    struct config config;
-    if (!is_running(replica))
-        return;
-    machine_configure(replica->machine, &config);
-    node_begin(&replica->process);
-    settings_on_format(replica->process.bucket, &config, replica->machine->format);
-    node_end(&replica->process);
-}
-
 /* --- messages --- */
 
 static void on_input(void *ctx, uint64_t unused)

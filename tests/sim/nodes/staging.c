@@ -13,7 +13,6 @@
  * "Next" is the directory of the staged children, and "previous" that of the replaced parents. Both
  * are leftovers when they are no longer needed. splits_on_plan and splits_on_moment may inject a
  * fault. */
-#include "common/data_format.h"
 #include "common/generation.h"
 #include "tests/sim/nodes/world.h"
 
@@ -106,7 +105,6 @@ static void keep_plan(struct machine *machine, const struct msg_split_plan *plan
     if (plan->phase == SPLIT_SWITCHED)
         staging->state.parent_generation = plan->generation;
     machine->generation = split_generation_after(plan);
-    machine->format = max_u64(machine->format, DATA_FORMAT_SPLIT);
     msg_pack_split_plan(&packed, plan);
     buf_release(&staging->packed);
     staging->packed = packed;

@@ -148,7 +148,7 @@ struct machine {
     uint32_t index;
     struct log log;
     uint64_t clock_ns, skew_ns; /* the offsets of its monotonic clock and of its time of day */
-    uint64_t boots, age_ms, format, generation;
+    uint64_t boots, age_ms, generation;
     uint64_t directory;          /* the number with which the node has joined; 0: it hasn't */
     uint32_t first_bucket_count; /* the count in its settings */
     bool is_empty;               /* it has no meta.json, and runs no bucket */
@@ -164,7 +164,7 @@ struct machine {
 
 /* What a disk holds while it is out of its machine. The fields are those of struct machine. */
 struct disk_content {
-    uint64_t format, generation, directory;
+    uint64_t generation, directory;
     struct roster roster;
     struct staging staging;
     struct replica *replicas;
@@ -420,7 +420,6 @@ void replica_start(struct replica *replica);
 void replica_hold(struct replica *replica);
 /* Links the replica to a new netd, or drops the link to one that has ended. */
 void replica_on_netd(struct replica *replica);
-void replica_on_format(struct replica *replica);
 /* Shows the oracle and the fences what the replica's turn has done. */
 void replica_judge_turn(struct replica *replica);
 

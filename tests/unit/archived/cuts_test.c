@@ -298,10 +298,10 @@ START_TEST(nothing_is_shipped_without_the_key)
 }
 END_TEST
 
-/* A stop's first cycle only looks at the cluster, and its second takes the cut. Positions are
- * turned off here, so it waits just for the entries up to its first point, 50. ARCHIVE_BLOCKED
+/* A stop's first cycle only looks at the cluster, and its second takes the cut. A bucket has
+ * lost its quorum here, so it waits just for the entries up to its first point, 50. ARCHIVE_BLOCKED
  * means that the archive has another history, and then nothing is uploaded. */
-START_TEST(a_stop_without_positions_ships_the_entries_unless_the_archive_has_diverged)
+START_TEST(a_stop_without_a_position_ships_the_entries_unless_the_archive_has_diverged)
 {
     struct bench *bench = begin();
     bench->reply.is_stopping = true;
@@ -310,9 +310,7 @@ START_TEST(a_stop_without_positions_ships_the_entries_unless_the_archive_has_div
     ck_assert_uint_eq(read_news(bench, 0, MAIL_NEWS).cut.first_idx, 0);
     AWAIT(CYCLE_BEGIN, 50);
     ck_assert_uint_eq(read_news(bench, 0, MAIL_NEWS).cut.first_idx, 50);
-    cycles_on_position(&bench->cycles, &(struct msg_position_reply){.are_off = true},
-                       bench->now_ms);
-    ck_assert(bench->cycles.are_positions_off);
+    tell_position(bench, 0);
     report_shipped(bench, 49, 0);
     cycles_on_cluster(&bench->cycles, &(struct msg_cluster_reply){0}, bench->now_ms);
     bench->points[0].idx = 60;
@@ -341,6 +339,6 @@ int main(void)
     tcase_add_test(tcase, an_empty_node_probes_the_prefix_until_that_is_empty);
     tcase_add_test(tcase, nothing_is_shipped_without_the_key);
     tcase_add_loop_test(
-        tcase, a_stop_without_positions_ships_the_entries_unless_the_archive_has_diverged, 0, 2);
+        tcase, a_stop_without_a_position_ships_the_entries_unless_the_archive_has_diverged, 0, 2);
     return run_case(tcase);
 }

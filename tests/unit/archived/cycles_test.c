@@ -34,7 +34,6 @@ struct bench {
     unsigned leader;
     struct peer nodes[NODES];
     uint64_t position, last_position, wanted_position;
-    bool are_positions_off;
     unsigned positions_asked;
 };
 
@@ -138,9 +137,7 @@ static bool run_for(struct bench *bench, int64_t ms)
             answer_cluster(bench);
         if (action == CYCLE_ASK_POSITION) {
             bench->positions_asked++;
-            cycles_on_position(cycles,
-                               &(struct msg_position_reply){.position = bench->position,
-                                                            .are_off = bench->are_positions_off},
+            cycles_on_position(cycles, &(struct msg_position_reply){.position = bench->position},
                                bench->now_ms);
         }
         cycles_check_invariants(cycles);
@@ -271,8 +268,7 @@ START_TEST(a_stop_does_not_wait_for_a_cut_that_cannot_come)
         bool *fault;
         enum stop_obstacle obstacle;
         uint64_t cut;
-    } rows[] = {{&bench.are_positions_off, STOP_OBSTACLE_POSITIONS, 90},
-                {&bench.nodes[1].is_gone, STOP_OBSTACLE_QUORUM, 90},
+    } rows[] = {{&bench.nodes[1].is_gone, STOP_OBSTACLE_QUORUM, 90},
                 {&bench.nodes[1].has_no_archive, STOP_OBSTACLE_LEADER, 90},
                 {&bench.nodes[1].is_blocked, STOP_OBSTACLE_LEADER, 90},
                 {&bench.nodes[1].is_split, STOP_OBSTACLE_LEADER, 0},

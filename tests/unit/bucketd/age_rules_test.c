@@ -28,7 +28,6 @@ static struct bucket_run *open_plain(void)
     struct bucket_run *run = bucket_run_new();
     run->config.partition_count = 2;
     run->config.segment_bytes = 1U << 20;
-    run->config.may_have_deletions = true;
     bucket_run_open(run);
     return run;
 }
@@ -147,23 +146,6 @@ START_TEST(a_walk_that_fails_is_repeated_an_hour_later)
 }
 END_TEST
 
-START_TEST(rules_wait_until_the_data_format_allows_deletions)
-{
-    struct bucket_run *run = open_plain();
-    append(run, "s0");
-    begin_segment(run);
-    run->config.may_have_deletions = false;
-    start_with_rules(run, "*=2d");
-    const uint64_t last_idx = wal_last_idx(run->bucket->wal);
-    pass_until(run, 2 + AGE_H);
-    ck_assert_uint_eq(wal_last_idx(run->bucket->wal), last_idx);
-    bucket_allow_deletions(run->bucket);
-    pass_until(run, 3 + AGE_H);
-    check_stream(run, "s0", 1, "");
-    bucket_run_free(run);
-}
-END_TEST
-
 /* Replaces the check for locks, which prepared two-phase commits hold on partition keys: the key of
  * "s0" is locked, and its trim joins the wait queue. */
 static enum err admit_to_line(struct transactions *transactions, const struct own_write *write)
@@ -253,7 +235,6 @@ int main(void)
     tcase_add_test(tcase, each_stream_goes_by_the_first_rule_that_matches);
     tcase_add_loop_test(tcase, a_record_names_at_most_256_streams, 0, 2);
     tcase_add_test(tcase, a_walk_that_fails_is_repeated_an_hour_later);
-    tcase_add_test(tcase, rules_wait_until_the_data_format_allows_deletions);
     tcase_add_loop_test(tcase, a_stream_with_a_locked_key_is_not_forgotten, 0, 2);
     tcase_add_test(tcase, a_trim_that_has_waited_is_stored_once_and_only_when_its_key_is_free);
     tcase_add_test(tcase, a_missing_segment_holds_up_no_later_one);

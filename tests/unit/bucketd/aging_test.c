@@ -56,7 +56,6 @@ static void restart_after(struct bucket_run *run, uint64_t down_ns)
 static struct bucket_run *open_plain(void)
 {
     struct bucket_run *run = bucket_run_new();
-    run->config.may_have_groups = run->config.may_have_deletions = true;
     run->config.segment_bytes = 1U << 20;
     bucket_run_open(run);
     return run;

@@ -53,7 +53,6 @@ static struct world *world_new(void)
     struct world *world = calloc(1, sizeof *world);
     ck_assert_ptr_nonnull(world);
     struct bucket_run *run = world->run = bucket_run_new();
-    run->config.may_have_deletions = run->config.may_have_groups = true;
     run->config.segment_bytes = 4U << 20;
     run->config.lease_ns = 1000 * HOUR_NS;
     run->config.deliveries_max = run->config.pending_max = EVENTS_MAX;

@@ -162,7 +162,6 @@ static const char *or_empty(const char *text)
 static struct bucket_run *open_with_groups(void)
 {
     struct bucket_run *run = bucket_run_new();
-    run->config.may_have_deletions = run->config.may_have_groups = true;
     run->config.lease_ns = HOUR_NS;
     run->config.deliveries_max = run->config.pending_max = 10000;
     bucket_run_open(run);

@@ -24,7 +24,6 @@ static inline struct bucket_run *open_run(const char *rules)
 {
     struct bucket_run *run = bucket_run_new();
     struct span word;
-    run->config.may_have_deletions = true;
     run->config.erase_within_ns = rules[0] != '\0' ? 24 * HOUR_NS : WITHIN_NS;
     ck_assert_ptr_null(retention_parse(span_str(rules), &run->config.rules, &word));
     bucket_run_open(run);

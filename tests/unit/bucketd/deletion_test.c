@@ -156,7 +156,6 @@ START_TEST(trimmed_events_are_weighed)
 {
     const bool are_large = _i % 2 == 0;
     struct bucket_run *run = bucket_run_new();
-    run->config.may_have_deletions = true;
     run->config.erase_within_ns = WITHIN_NS;
     run->config.segment_bytes = 2U << 20;
     bucket_run_open(run);
@@ -372,23 +371,6 @@ START_TEST(a_rule_keeps_the_newest_events)
 }
 END_TEST
 
-/* The bucket hasn't been told that the data format allows deletions. Only a proposal shows it. */
-START_TEST(a_rule_applies_from_the_first_append_that_proposes_a_position)
-{
-    struct bucket_run *run = bucket_run_new();
-    struct span word;
-    ck_assert_ptr_null(retention_parse(span_str("*=1"), &run->config.rules, &word));
-    bucket_run_open(run);
-    bucket_run_append(run, 0, "s", 1);
-    bucket_run_append(run, 0, "s", 1);
-    check_stream(run, "s", 0, "ee");
-    run->proposal = POSITION_FLOOR;
-    bucket_run_append(run, 0, "s", 1);
-    check_stream(run, "s", 2, "e");
-    bucket_run_free(run);
-}
-END_TEST
-
 /* The test appends an event every hour. Its timestamp is of 1970, which doesn't count for its age.
  * An event lives for 48 hours, and at most about 1.25 times that. */
 START_TEST(events_live_as_long_as_their_rule_says)
@@ -457,7 +439,6 @@ int main(void)
     tcase_add_test(tcase, erasures_wait_while_the_disk_is_full_and_have_a_bound);
     SLOW(tcase_add_test(tcase, a_power_cut_at_each_operation_of_a_round));
     tcase_add_test(tcase, a_rule_keeps_the_newest_events);
-    tcase_add_test(tcase, a_rule_applies_from_the_first_append_that_proposes_a_position);
     tcase_add_loop_test(tcase, events_live_as_long_as_their_rule_says, 0, 2);
     tcase_add_test(tcase, a_refusal_names_a_long_stream_whole);
     tcase_add_test(tcase, an_erasure_in_the_log_turns_compaction_on);

@@ -120,7 +120,6 @@ START_TEST(a_node_that_began_without_its_time)
 {
     struct bucket_run *run = bucket_run_new();
     struct span word;
-    run->config.may_have_deletions = true;
     run->config.segment_bytes = 1U << 20;
     ck_assert_ptr_null(retention_parse(span_str("s=4d"), &run->config.rules, &word));
     run->clock_ms = _i / 2 == 0 ? 1 : 946684800000;

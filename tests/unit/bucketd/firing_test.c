@@ -263,7 +263,6 @@ static void corrupt_newest_snapshots(struct bucket_run *run, unsigned count)
 START_TEST(old_snapshots_go_and_corrupt_ones_are_replaced)
 {
     struct bucket_run *run = open_run("");
-    run->config.may_have_groups = true;
     schedule_many(run, 300);
     fill_segments(run, 60);
     ck_assert_uint_ge(large_snapshots(run), 3);
@@ -280,7 +279,6 @@ END_TEST
 START_TEST(a_large_snapshot_waits_until_the_log_has_outgrown_it)
 {
     struct bucket_run *run = open_run("");
-    run->config.may_have_groups = true;
     schedule_many(run, 800);
     uint64_t written = 0;
     for (unsigned i = 0; i < 12; i++) {

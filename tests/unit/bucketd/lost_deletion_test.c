@@ -36,7 +36,6 @@ static struct bucket_run *open_store(enum run_content content)
 {
     struct bucket_run *run = bucket_run_new();
     run->config.partition_count = 2;
-    run->config.may_have_deletions = true;
     run->config.erase_within_ns = 100 * WITHIN_NS;
     run->config.run_content = content;
     bucket_run_open(run);

@@ -28,7 +28,6 @@ struct bucket_run *run_begin(uint64_t segment_bytes)
     run->config.event_bytes_max = run->config.transaction_bytes_max = 32U << 20;
     run->config.pending_max = run->config.deliveries_max = 100;
     run->config.lease_ns = 60000 * NS_PER_MS;
-    run->config.may_have_groups = true;
     run->now_ns = NS_PER_MS;
     bucket_run_open(run);
     bucket_on_link_up(run->bucket, LINK);

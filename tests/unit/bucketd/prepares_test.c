@@ -380,7 +380,6 @@ START_TEST(a_rule_by_age_passes_over_a_held_key_and_comes_back)
     struct bucket_run *run = run_begin(SMALL);
     struct span word;
     ck_assert_ptr_null(retention_parse(span_str("*=4d"), &run->config.rules, &word));
-    run->config.may_have_deletions = true;
     run->config.erase_within_ns = RETENTION_DAY_MS * NS_PER_MS;
     run_restart(run);
     CHECK_TAG(run, ask_append(run, WRITE(1, 1, "a"), PLAIN), append_reply);
@@ -425,7 +424,6 @@ static struct bucket_run *begin_own(enum own kind, uint32_t count)
     ck_assert_ptr_null(
         retention_parse(span_str(kind == RULE ? "own-*=1d" : ""), &run->config.rules, &word));
     run->config.rules.list[0].age_ms = DUE_MS;
-    run->config.may_have_deletions = true;
     run->config.erase_within_ns = RETENTION_DAY_MS * NS_PER_MS;
     run_restart(run);
     for (uint32_t i = 0; i < count; i++) {

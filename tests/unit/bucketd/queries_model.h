@@ -57,7 +57,6 @@ static inline void open_bucket(uint64_t seed, bool has_narrow_terms, uint64_t se
     run = bucket_run_new();
     run->config.partition_count = PARTITIONS;
     run->config.segment_bytes = segment_bytes;
-    run->config.may_have_deletions = true;
     run->config.erase_within_ns = HOUR_NS;
     if (has_narrow_terms)
         term_space_narrow(&run->config.cluster_id);

@@ -504,7 +504,6 @@ START_TEST(a_start_removes_the_file_of_an_unfinished_round_or_erases_again)
 {
     struct bucket_run *run = open_erasing(RUN_CONTENT_NONE);
     let_pass(run, WITHIN_NS);
-    run->config.may_have_deletions = false; /* segments/erased still turns compaction on */
     for (unsigned stays = 0; stays < 2; stays++) {
         create_file(run, "repair", NEW_FILE);
         run->no_unlink_in = stays ? NEW_FILE : NULL;

@@ -33,7 +33,6 @@ static struct timer_table *table_of(struct bucket_run *run)
 static struct bucket_run *open_evicting(uint64_t idle_max)
 {
     struct bucket_run *run = open_run("other=1d");
-    run->config.may_have_groups = true;
     run->config.idle_settings_max = idle_max;
     restart(run);
     run->proposal = run->clock_ms * POSITIONS_PER_MS;
@@ -480,24 +479,19 @@ START_TEST(a_sweep_wakes_no_stream_that_is_still_needed_and_then_rests)
 }
 END_TEST
 
-/* A lost ledger knows no settings, but a later start or another replica may. A log whose format is
- * from before settings (_i == 0) must not get the record of a removal. The format may also rise
- * after the start (_i == 2). */
+/* A lost ledger knows no settings, but a later start or another replica may. */
 START_TEST(deleting_a_stream_removes_a_setting_that_corruption_hides)
 {
     const struct rec_stream_retention how = {.max_len = 5};
     struct bucket_run *run = open_evicting(0);
     begin_streams(run, 1, how);
-    run->config.may_have_timers = _i == 1;
     restart(run);
-    if (_i == 2)
-        bucket_allow_timers(run->bucket);
     timer_table_clear(table_of(run));
     run->bucket->ledger.lost = true;
     ck_assert_uint_eq(delete_in(run, "s0", DELETION_STREAM, 0), 1);
     restart(run);
     append(run, "s0");
-    check_setting(run, "s0", _i == 0 ? how : (struct rec_stream_retention){0});
+    check_setting(run, "s0", (struct rec_stream_retention){0});
     bucket_run_free(run);
 }
 END_TEST
@@ -579,7 +573,7 @@ int main(void)
     tcase_add_test(tcase, a_waiting_schedule_outlives_its_age_without_a_timer);
     tcase_add_loop_test(tcase, a_sweep_wakes_no_stream_that_is_still_needed_and_then_rests, 0, 2);
     tcase_add_test(tcase, only_deleting_all_of_a_stream_removes_its_setting);
-    tcase_add_loop_test(tcase, deleting_a_stream_removes_a_setting_that_corruption_hides, 0, 3);
+    tcase_add_test(tcase, deleting_a_stream_removes_a_setting_that_corruption_hides);
     tcase_add_test(tcase, an_evicted_setting_is_awaited_from_the_disk);
     tcase_add_test(tcase, a_record_takes_along_no_event_that_a_group_needs_by_then);
     tcase_add_test(tcase, the_snapshots_of_another_log_are_all_passed_over);

@@ -46,7 +46,6 @@ static void watch_warnings(struct bucket_run *run, struct warnings *warnings)
 static struct model *model_with_snapshots(void)
 {
     struct model *model = model_new(RUN_CONTENT_EVENTS);
-    model->run->config.may_have_groups = true;
     restart(model->run);
     let_pass(model->run, QUIET_NS);
     return model;

@@ -31,7 +31,6 @@ struct model {
 /* Opens the bucket with small run files, so that its runs have several each. */
 static inline void model_open(struct model *model, struct bucket_run *run, enum run_content content)
 {
-    run->config.may_have_deletions = true;
     run->config.erase_within_ns = WITHIN_NS;
     run->config.run_content = content;
     run->config.run_file_bytes = 16U << 10;

@@ -126,10 +126,7 @@ START_TEST(runs_of_other_content_are_replaced)
     const enum run_content contents[] = {RUN_CONTENT_EVENTS, RUN_CONTENT_ADDRESSES,
                                          RUN_CONTENT_EVENTS, RUN_CONTENT_NONE};
     for (unsigned i = 0; i < 4; i++) {
-        if (i == 0)
-            bucket_set_run_content(model->run->bucket, contents[i]);
-        else
-            model_restart(model, contents[i]);
+        model_restart(model, contents[i]);
         let_pass(model->run, QUIET_NS);
         ck_assert(is_in_runs(model, 0, 0) == (contents[i] == RUN_CONTENT_EVENTS));
         ck_assert((run_dir_of(model->run->mem, (struct span){0}).files == 0) == (i == 3));

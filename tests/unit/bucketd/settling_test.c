@@ -289,7 +289,6 @@ END_TEST
 START_TEST(a_corrupt_prepare_stops_schedules_until_it_is_aborted)
 {
     struct bucket_run *run = run_begin(SEGMENT_BYTES);
-    run->config.may_have_deletions = true;
     hold(run, 1, SHARES(WRITE(1, 1, "a")));
     for (uint32_t i = 60; bucket_run_segments(run) < 3; i++)
         CHECK_TAG(run, ask_append(run, sized(9, i, "filler", 20000), PLAIN), append_reply);

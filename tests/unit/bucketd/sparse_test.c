@@ -248,7 +248,6 @@ END_TEST
 START_TEST(a_listing_waits_for_cold_index_pages)
 {
     fill(STREAMS, VERSIONS, 16u << 10);
-    run->config.may_have_deletions = true;
     restart();
     run->mem->cold = true;
     run->out.len = 0;

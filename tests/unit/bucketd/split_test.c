@@ -156,8 +156,6 @@ static void setup(void)
     parent = bucket_run_new();
     child = bucket_run_new();
     parent->config.partition_count = child->config.partition_count = PARTITIONS;
-    parent->config.may_have_groups = child->config.may_have_groups = true;
-    parent->config.may_have_deletions = child->config.may_have_deletions = true;
     child->config.erase_within_ns = WITHIN_NS;
     child->config.bucket = CHILD;
     child->config.bucket_count = 2;

@@ -24,7 +24,6 @@
 static struct bucket_run *open_on(struct mem_disk *mem, bool is_narrow, uint64_t cache_bytes)
 {
     struct bucket_run *run = bucket_run_on(mem);
-    run->config.may_have_deletions = true;
     run->config.erase_within_ns = WITHIN_NS;
     run->config.run_content = RUN_CONTENT_NONE;
     run->config.run_file_bytes = 16U << 10;

@@ -62,7 +62,6 @@ START_TEST(compaction_goes_back_for_the_prepare_and_no_further)
 {
     const unsigned committed_in = 1 + (unsigned)_i;
     struct bucket_run *run = run_begin(SEGMENT_BYTES);
-    run->config.may_have_deletions = true;
     run->config.erase_within_ns = 1000 * NS_PER_MS;
     run_restart(run);
     (void)hold(run, 1, SHARES(WRITE(3, 1, "early")));
@@ -96,7 +95,6 @@ static void erase_and_wait(struct bucket_run *run, const char *stream, uint32_t 
 START_TEST(an_erasure_empties_a_prepare_only_when_it_is_known_to_be_settled)
 {
     struct bucket_run *run = run_begin(SEGMENT_BYTES);
-    run->config.may_have_deletions = true;
     run->config.erase_within_ns = 1000 * NS_PER_MS;
     run_restart(run);
     (void)hold(run, 1, SHARES(WRITE(3, 1, "aborted")));

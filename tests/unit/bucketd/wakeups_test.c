@@ -103,7 +103,6 @@ static void setup(void)
     run = bucket_run_new();
     run_outbox = run->env_ops.outbox;
     run->env_ops.outbox = outbox;
-    run->config.may_have_groups = true;
     run->config.lease_ns = LEASE_MS * NS_PER_MS;
     run->config.deliveries_max = run->config.pending_max = 100;
     run->now_ns = NS_PER_MS;

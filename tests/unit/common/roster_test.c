@@ -10,7 +10,6 @@
  * an unused index. placement_holds tells the placement at the birth, which needs no list. */
 #include <stdio.h>
 
-#include "common/data_format.h"
 #include "common/placement.h"
 #include "proto/roster_records.h"
 #include "tests/unit/run.h"
@@ -107,7 +106,6 @@ START_TEST(random_changes_end_in_one_list)
 }
 END_TEST
 
-/* A cluster that is born in DATA_FORMAT_EVEN or later has the flag. */
 START_TEST(the_flag_for_even_placement_spreads_and_is_never_cleared)
 {
     struct config config = {.node.count = 3, .node.index = 3};
@@ -115,8 +113,8 @@ START_TEST(the_flag_for_even_placement_spreads_and_is_never_cleared)
     struct roster newer = {0};
     struct buf without = {0};
     struct buf with = {0};
-    roster_add_birth(&older, &config, DATA_FORMAT_EVEN - 1);
-    roster_add_birth(&newer, &config, DATA_FORMAT_EVEN);
+    roster_add_birth(&older, &config, false);
+    roster_add_birth(&newer, &config, true);
     ck_assert(!older.is_even && newer.is_even && roster_hash(&older) != roster_hash(&newer));
     roster_pack(&newer, &with);
     ck_assert(roster_take_records(&older, buf_span(&with)) && older.is_even);

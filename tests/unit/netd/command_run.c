@@ -10,7 +10,6 @@
 #include "tests/unit/netd/command_run.h"
 
 #include "common/assert.h"
-#include "common/data_format.h"
 #include "tests/unit/netd/one_client.h"
 
 struct command_run run;
@@ -65,11 +64,8 @@ void run_setup(void)
     run.config.node.count = run.config.replication.factor = 1;
     run.router_config = run.config;
     run.clients = (struct clients){.config = &run.config, .log = &run.log, .env = &run.env};
-    run.services = (struct services){.env = &run.env,
-                                     .config = &run.config,
-                                     .clients = &run.clients,
-                                     .positions.state = POSITIONS_ON};
-    formats_init(&run.services.formats, NULL, DATA_FORMAT, 1000);
+    run.services =
+        (struct services){.env = &run.env, .config = &run.config, .clients = &run.clients};
     run.services.router = router_new(&run.router_config, &run.log, 7, 2,
                                      &(struct router_callbacks){.outbox = on_outbox,
                                                                 .flush = on_bucket,

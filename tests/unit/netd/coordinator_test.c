@@ -59,11 +59,6 @@ void router_cancel(struct router *router, struct call *call)
     (void)router, (void)call;
 }
 
-void router_begin_positions(struct router *router)
-{
-    (void)router;
-}
-
 bool router_is_unsure(const struct router *router, uint32_t bucket)
 {
     (void)router;

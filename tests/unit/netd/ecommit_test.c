@@ -17,7 +17,6 @@
  * is left over. */
 #include <stdio.h>
 
-#include "common/data_format.h"
 #include "netd/commands/lookup.h"
 #include "proto/deletion.h"
 #include "proto/groups.h"
@@ -158,12 +157,10 @@ START_TEST(a_mistake_names_its_clause)
 }
 END_TEST
 
-/* The node's data format must first be raised to one that knows ECOMMIT. */
-START_TEST(it_waits_for_its_format)
+START_TEST(it_waits_while_the_nodes_write_a_new_data_format)
 {
-    formats_init(&run.services.formats, NULL, DATA_FORMAT_COMMITS - 1, 1000);
-    ck_assert(!try_to_send(COMMIT " EVENT a E p"));
-    ck_assert(!try_to_send(COMMIT " EXPECT a 5"));
+    run.services.formats.appends_wait = true;
+    ck_assert(!try_to_send(COMMIT " EVENT a E p") && run.client.is_stalled);
 }
 END_TEST
 
@@ -352,7 +349,7 @@ int main(void)
     tcase_add_test(tcase, it_takes_20000_guards_and_1000_tickets);
     tcase_add_test(tcase, compat_looks_for_each_key_that_can_exist);
     tcase_add_test(tcase, a_mistake_names_its_clause);
-    tcase_add_test(tcase, it_waits_for_its_format);
+    tcase_add_test(tcase, it_waits_while_the_nodes_write_a_new_data_format);
     tcase_add_test(tcase, a_client_that_leaves_during_its_checks_acknowledges_nothing);
     tcase_add_test(tcase, a_client_may_leave_while_a_reply_waits_for_an_earlier_one);
     tcase_add_test(tcase, checks_count_in_the_bounds_of_the_node_until_they_are_answered);

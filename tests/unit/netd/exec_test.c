@@ -14,7 +14,6 @@
  * gets the keys in the order of their UUIDs: c, e, a, d. The event of version N has the id "N-1".
  * "of another client" is stale text in the shared error buffer, which must not reach a reply. The
  * teardown fails if a request or a reply is left over. */
-#include "common/data_format.h"
 #include "tests/unit/netd/command_run.h"
 #include "tests/unit/run.h"
 
@@ -118,22 +117,17 @@ START_TEST(an_answer_that_lacks_events_is_an_error)
 }
 END_TEST
 
-/* The node's data format must first be raised to one that knows such transactions, or conditions.
- * formats_take_question returns the format that netd asks for. */
-START_TEST(a_transaction_waits_for_the_coordinator_and_for_its_format)
+START_TEST(a_transaction_waits_for_the_coordinator_and_for_a_new_data_format)
 {
     run.is_coordinator_full = true;
     ck_assert(!try_to_send(TWO_KEYS) && run.client.is_stalled);
     run.is_coordinator_full = false;
-    formats_init(&run.services.formats, NULL, DATA_FORMAT_TRANSACTIONS - 1, 1000);
+    run.services.formats.appends_wait = true;
     ck_assert(!try_to_send("EXEC"));
-    formats_on_raised(&run.services.formats, DATA_FORMAT_TRANSACTIONS);
+    run.services.formats.appends_wait = false;
     SEND("EXEC");
     store_parts(false);
     CHECK_REPLY("*2 4-1 4-1");
-    formats_init(&run.services.formats, NULL, DATA_FORMAT_TAGS - 1, 1000);
-    ck_assert(!try_to_send("MULTI; EUNLESS {a}; XADD a * f v; EXEC"));
-    ck_assert_uint_eq(formats_take_question(&run.services.formats), DATA_FORMAT_TAGS);
 }
 END_TEST
 
@@ -150,20 +144,6 @@ START_TEST(an_acknowledgement_of_another_key_takes_two_phases_once_there_is_room
     ck_assert_uint_eq(run.job.transaction.key_count, 1);
     store_parts(false);
     CHECK_REPLY("*2 4-1 :1");
-}
-END_TEST
-
-START_TEST(two_phases_for_an_acknowledgement_may_be_refused)
-{
-    SEND("MULTI; XADD a * f v; XACK b g 0-1; EXEC");
-    take_question(TAG_append_req);
-    formats_init(&run.services.formats, NULL, DATA_FORMAT_TRANSACTIONS - 1, 1);
-    for (uint64_t ms = NOW_MS - 2; ms < NOW_MS; ms++) /* others have waited for it in vain */
-        (void)formats_ask(&run.services.formats, DATA_FORMAT_TRANSACTIONS, ms, &run.services.error);
-    buf_printf(&run.services.error, "of another client");
-    ANSWER(fail_reply, .error = ERR_CROSSSLOT);
-    CHECK_REPLY_HAS("-TRYAGAIN ");
-    ck_assert_ptr_null(strstr((const char *)run.text.ptr, "another client"));
 }
 END_TEST
 
@@ -300,9 +280,8 @@ int main(void)
     tcase_add_test(tcase, later_reads_see_the_match_of_a_failed_condition);
     tcase_add_test(tcase, a_wrong_version_is_told_in_the_words_of_its_own_command);
     tcase_add_test(tcase, an_answer_that_lacks_events_is_an_error);
-    tcase_add_test(tcase, a_transaction_waits_for_the_coordinator_and_for_its_format);
+    tcase_add_test(tcase, a_transaction_waits_for_the_coordinator_and_for_a_new_data_format);
     tcase_add_test(tcase, an_acknowledgement_of_another_key_takes_two_phases_once_there_is_room);
-    tcase_add_test(tcase, two_phases_for_an_acknowledgement_may_be_refused);
     tcase_add_test(tcase, a_wrong_acknowledgement_stores_nothing);
     tcase_add_test(tcase, a_transaction_outlives_its_client);
     tcase_add_loop_test(

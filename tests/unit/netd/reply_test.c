@@ -289,9 +289,6 @@ START_TEST(events_show_positions_on_request)
     event.partition = 3;
     event.sequence = 2;
     check_event(&fields, &event, "*2\r\n:9\r\n$13\r\n1099511758851\r\n");
-    ck_assert(reply_shows_position(&map) && reply_shows_position(&entry));
-    ck_assert(reply_shows_position(&fields) && !reply_shows_position(&map2));
-    ck_assert(!reply_shows_position(&(struct event_form){.kind = FORM_FIELDS, .count = 1}));
 }
 END_TEST
 

@@ -165,8 +165,7 @@ END_TEST
  * Configured. Clients use those types too, so such a record passes only if the filter asks for it:
  * by a matching pattern that begins with `$` (also as `\$` or `[$]`), or by exactly `*` in a filter
  * without types. `**` is no such pattern. An event of any other type is an old client's own, and
- * passes as usual. filter_fits is filter_passes without this rule. In a row, NULL leaves that word
- * out. */
+ * passes as usual. In a row, NULL leaves that word out. */
 START_TEST(event_types_want_deletions_only_by_the_name_of_their_stream)
 {
     static const struct {
@@ -188,8 +187,6 @@ START_TEST(event_types_want_deletions_only_by_the_name_of_their_stream)
             add(&list, true, name);
         struct filter *filter = make(&list);
         ck_assert_msg(lets(filter, "$deletions", name) == rows[i].passes, "row %zu", i);
-        ck_assert(filter_fits(filter, &(struct filter_event){.stream = span_str("$deletions"),
-                                                             .name = span_str(name)}));
         ck_assert(rows[i].pattern != NULL || lets(filter, "document-1", name));
         filter_free(filter);
     }
@@ -277,7 +274,7 @@ START_TEST(all_items_at_once_are_as_each_in_turn)
             bool matches = false;
             for (uint64_t i = 0; i < count; i++)
                 matches |= (tags[i] & ~has) == 0 && (names[i] == 0 || (names[i] >> name & 1) != 0);
-            ck_assert_msg(filter_fits(filter, &event) == matches, "round %u, event %u", round, k);
+            ck_assert_msg(filter_passes(filter, &event) == matches, "round %u, event %u", round, k);
             passed += matches;
         }
         buf_release(&list);

@@ -8,6 +8,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/data_format.h"
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
 #include "supervisor/node/password.h"
@@ -480,7 +481,9 @@ START_TEST(meta_says_which_format_may_be_there)
     struct meta *meta;
     open_meta("", ERR_OK, &id);
     ck_assert_int_eq(meta_open_existing(&config, &meta, &error), ERR_OK);
-    ck_assert_uint_eq(meta->format, 1);
+    ck_assert_uint_eq(meta->format, DATA_FORMAT_MIN);
+    json_object_set_new(meta->json, "format", json_integer(1));
+    ck_assert_int_eq(meta_save(meta, &error), ERR_OK);
     meta_raise_format(meta, 2);
     ck_assert(meta->unsaved);
     ck_assert_uint_eq(meta->format, 1); /* until it is on the disk */

@@ -25,9 +25,7 @@
                                     __VA_ARGS__})
 #define BORN(buckets)     HELLO(buckets, .generation = GENERATION_INITIAL)
 #define RESTORED(buckets) HELLO(buckets, .generation = 7)
-#define SPLIT(buckets)                                                                             \
-    HELLO(buckets, .generation = 7, .format = DATA_FORMAT_SPLIT, .parent_generation = 1)
-#define RESTORED_SPLIT(buckets) HELLO(buckets, .generation = 7, .format = DATA_FORMAT_SPLIT)
+#define SPLIT(buckets)    HELLO(buckets, .generation = 7, .parent_generation = 1)
 #define OTHER(nodes, partitions, replicas, data)                                                   \
     (&(const struct msg_peer_hello){.node_count = (nodes),                                         \
                                     .bucket_count = 8,                                             \
@@ -115,10 +113,8 @@ static const struct row {
     {ORIGINAL, {.holding = HOLDS_NO_EVENT, .refused = RESTORED(4)}, START_FOLLOW},
     {ORIGINAL, {.holding = HOLDS_NO_EVENT, .refused = RESTORED(1)}, START_FOLLOW},
     {ORIGINAL, {.holding = HOLDS_DATA, .refused = RESTORED(4)}, START_AS_IS},
-    {ORIGINAL " bucket.count=4", {.holding = HOLDS_NO_LOG, .refused = RESTORED(8)}, START_AS_IS},
-    {ORIGINAL " bucket.count=4",
-     {.holding = HOLDS_NO_EVENT, .refused = RESTORED_SPLIT(8)},
-     START_FOLLOW},
+    {ORIGINAL " bucket.count=16", {.holding = HOLDS_NO_LOG, .refused = RESTORED(8)}, START_AS_IS},
+    {ORIGINAL " bucket.count=4", {.holding = HOLDS_NO_EVENT, .refused = RESTORED(8)}, START_FOLLOW},
 
     /* Peers that are no model */
     {ORIGINAL FORBIDDEN, {.refused = OTHER(3, 32, 3, true)}, START_FOLLOW},

@@ -16,7 +16,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/data_format.h"
 #include "common/generation.h"
 #include "common/layout.h"
 #include "supervisor/node/datadir.h"
@@ -159,7 +158,6 @@ START_TEST(a_plan_is_read_back_as_it_was_stored)
     ck_assert(span_equal(buf_span(&meta->saved_plan), buf_span(&packed)));
     ck_assert_int_eq(start(2, member), ERR_OK);
     ck_assert(span_equal(buf_span(&meta->saved_plan), buf_span(&packed)));
-    ck_assert_uint_eq(meta->format, DATA_FORMAT_SPLIT);
     ck_assert(split_has_leftovers(&meta->split));
     ck_assert(meta_had_staged_log(meta, 3) && !meta_had_staged_log(meta, 0));
     ck_assert(!meta_had_log(meta, 3));

@@ -25,7 +25,7 @@ from shared.metrics import metrics_of
 from shared.replies import assert_refused, is_null
 from shared.transactions import encode_multi, transaction
 from support import ids
-from support.cluster import start_older, three_nodes
+from support.cluster import three_nodes
 from support.groups import Group
 from support.node import Node, wait_for
 from support.resp import Client, Error, as_dict
@@ -33,8 +33,6 @@ from support.resp import Client, Error, as_dict
 NUMBERS = itertools.count()
 # The bucket that stores the commit record of the transaction that a test pauses.
 DECIDING = 3
-# The first data format with tags and conditions.
-TAGS_FORMAT = 12
 # The partitions of a condition's key, and of the key that is written.
 LAYOUTS = {"one key": (1,), "one partition": (1, 1), "one bucket": (1, 5), "before": (0, 2), "behind": (2, 0)}
 # No index helps a pattern, so a leader gives up on it where its key has many events.
@@ -194,17 +192,6 @@ def test_one_of_many_claims_wins(node: Node, keys: tuple[str, str]) -> None:
 
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
         assert [reply for reply in pool.map(claim, range(16)) if reply] == [[b"OK", b"0-1", b"0-1"]]
-
-
-@pytest.mark.slow
-def test_a_condition_alone_raises_the_format(start: Callable[..., Node]) -> None:
-    """The store begins with data format 9. A store's format rises only when a command needs a newer one."""
-    node = start_older(start, 9)
-    with node.client() as client:
-        client.ok(*add("{k}"))
-        assert node.data_format() < TAGS_FORMAT
-        assert is_null(transaction(client, unless("{k}"), add("{k}")))
-        assert node.data_format() == TAGS_FORMAT
 
 
 # --- mistakes ---

@@ -1,12 +1,10 @@
 """Tests how an event's tags, a comma-separated list of labels, are given, limited, stored, returned and erased.
 
 Every read returns the list exactly as it was given, as the event's last field. Tests of erasure use "marks": texts such
-as `<mark 7>`, whose numbers `on_disk` finds in the node's files. `start_old` starts a store of version 0.2.0, which has
-data format 1, and whose events have no positions in the global order.
+as `<mark 7>`, whose numbers `on_disk` finds in the node's files.
 
 The key `$all` reads all events by position, `$partition-N` those of one partition, and `$tag-TAG` those with a tag.
-`wait_gone` waits until the node reports that compaction has removed all erased content. A store's data format rises
-only when a command needs a newer one, and NEW_FORMAT is that of a new store."""
+`wait_gone` waits until the node reports that compaction has removed all erased content."""
 
 import json
 from collections.abc import Callable
@@ -15,16 +13,12 @@ from typing import Any
 
 import pytest
 from shared.backups import backup, restore
-from shared.data_files import NEW_FORMAT
 from support.groups import Group
 from support.marks import on_disk, wait_gone
 from support.node import Node, Start, wait_for
-from support.ordered import start_old
 from support.resp import EVENT_KEYS, Client, Error, as_dict
 
 TAGS = "student:7,course:1,größe 4,course:1".encode()
-# The first data format with tags.
-TAGS_FORMAT = 12
 SMALL = {"segment.size_bytes": 128 << 10}
 ERASING = SMALL | {"deletion.streams": "*", "deletion.within_ms": 1000}
 MOST = ",".join(f"t{number}" for number in range(1000))
@@ -216,19 +210,6 @@ def test_transactions_keep_each_events_tags(client: Client, names: Callable[[], 
 
 
 @pytest.mark.slow
-def test_the_first_tag_raises_the_format_and_turns_positions_on(start: Start) -> None:
-    node = start_old(start)
-    with node.client() as client:
-        assert "position" not in as_dict(client.ok("EAPPEND", "course", "Opened", "TAGS", ""))
-        assert client.cmd(*xadd("course", "a,")).code == "ERR"
-        assert tags_of(client, "course") == [b""] and node.data_format() == 1
-        # A later command that needs an older format doesn't lower the need.
-        told, _ = execute(client, [("EAPPEND", "{course}", "Joined", "TAGS", "a"),
-                                   ("EAPPEND", "{course}" + "x" * 100, "Joined")])
-        assert "position" in as_dict(told) and node.data_format() == TAGS_FORMAT
-
-
-@pytest.mark.slow
 def test_without_tags_the_bytes_are_the_same(start: Start) -> None:
     """An empty list of tags takes no space. Any other takes its text, and one byte for this short length."""
     node = start({"bucket.count": 1})
@@ -276,7 +257,7 @@ def test_restarts_dumps_and_backups_keep_tags(start: Start, tmp_path: Path) -> N
             assert {stream: tags_of(client, stream) for stream in stored} == stored
             assert len(client.ok("XRANGE", "$tag-all", "-", "+")) == 96
         each.stop()
-        assert each.data_format() == NEW_FORMAT and each.verify()[0]
+        assert each.verify()[0]
 
 
 @pytest.mark.slow

@@ -17,7 +17,6 @@ from shared.replies import assert_refused, is_null
 from shared.streams import lengths, streams_in, xadd
 from shared.transactions import transaction
 from support import ids
-from support.cluster import start_older
 from support.groups import Group
 from support.resp import as_dict, scan
 
@@ -203,10 +202,9 @@ def test_a_process_manager_acknowledges_with_its_appends(either, streams, key):
 
 
 def test_an_acknowledgement_can_be_the_first_to_need_two_phases(start):
-    """Only the bucket can tell that the event has another key, and the data format is raised after that. The store
-    begins with format 9, which has no prepares yet."""
+    """Only the bucket can tell that the event has another key."""
     source, target = streams_in(3, 3)
-    with start_older(start, 9).client() as client:
+    with start().client() as client:
         client.ok(*xadd(source))
         group = Group(client, source).create()
         (entry, _), = group.read("worker")

@@ -293,20 +293,11 @@ def test_erasures_that_until_undoes_are_listed(start: Start, tmp_path: Path, com
 
 
 @pytest.mark.slow
-def test_an_upgraded_store_keeps_its_format(start: Start, tmp_path: Path) -> None:
+def test_an_upgraded_store_has_consistent_cuts(start: Start, tmp_path: Path) -> None:
     node = start_old(start)
-    data_format = node.data_format()
-    done = node.cli("backup", str(tmp_path), "-d", node.dir)
-    assert done.stdout.endswith("no consistent cut, because positions are off\n") and not done.stderr
-    old = done.stdout.split(":")[0]
-    code, said = refused_restore(node, tmp_path, old, "--until", "1h")
-    assert code == 1 and f"{old} is none" in said
-    restored = restore(start, old, config=node.config)[0]
-    assert node.data_format() == restored.data_format() == data_format
-    assert "bound" not in node.cli("dump", restored.segments()[0][-1]).stdout
     with node.client() as client:
         before = read_all(client)
-        # The read of `$all` has turned positions on. FLOOR - 1 is the end of a store in which no event has one yet.
+        # FLOOR - 1 is the end of a store in which no event has one yet.
         assert backup(node, tmp_path)["position"] == str(FLOOR - 1)
         stored = append(client, order_events(3))
     restored = restore(start, backup(node, tmp_path)["path"], "--until", stored[0].position, config=node.config)[0]

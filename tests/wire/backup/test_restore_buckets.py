@@ -339,7 +339,7 @@ def test_backups_of_several_nodes(start: Start, tmp_path: Path, next_port: Calla
 
 
 @pytest.mark.parametrize("name", ["0.1.0/backup", "0.2.0/groups", "0.2.0/deletions", "0.2.0/long-names"])
-def test_data_of_older_versions_keeps_its_format_and_its_answers(start: Start, tmp_path: Path, name: str) -> None:
+def test_data_of_older_versions_keeps_its_answers(start: Start, tmp_path: Path, name: str) -> None:
     with tarfile.open(Path(ROOT, "tests/upgrade", name + ".tar.xz")) as archive:
         archive.extractall(tmp_path)
     config = json.loads((tmp_path / "about.ndjson").read_text(encoding="utf-8"))["config"]
@@ -354,7 +354,6 @@ def test_data_of_older_versions_keeps_its_format_and_its_answers(start: Start, t
     with plain.client() as client:
         answers = list(everything(client))
     assert_answers(node, answers)
-    assert node.data_format() == meta["format"]
     with plain.client() as one, node.client() as other:
         assert read_all(other) == read_all(one) != []
 

@@ -123,12 +123,11 @@ def test_a_node_that_has_joined_confirms_them_too(start, next_port, tmp_path):
     assert not is_on_disk(first, "secret")
 
 
-def test_a_store_without_erasures_keeps_its_format_and_its_receipts(start, tmp_path):
-    """Only a log with erasures gets an offset for its receipts, of 10^12 or more, and a newer data format. A trim is no
-    erasure."""
+def test_a_store_without_erasures_keeps_its_receipts(start, tmp_path):
+    """Only a log with erasures gets an offset for its receipts, of 10^12 or more. A trim is no erasure."""
     node = start(PATIENT | {"bucket.count": 1})
     with node.client() as client:
         client.ok("ECOMMIT", "REQUEST", "r", "EVENT", "log", "Noted", "p", "EVENT", "log", "Noted", "p")
         client.ok("XTRIM", "log", "MAXLEN", 1)
     divided = restored(start, node, tmp_path, 4)
-    assert divided.data_format() == node.data_format() and erase(divided.start(), "secret") < 100
+    assert erase(divided.start(), "secret") < 100

@@ -14,9 +14,10 @@ import pytest
 from shared.backups import backup, restore
 from sierradb import Client, Snapshots
 from support.clocks import Clocks
-from support.cluster import Cluster, make_older, unstarted_cluster
+from support.cluster import Cluster, unstarted_cluster
 from support.marks import on_disk
 from support.node import Node, Start, wait_for
+from support.ordered import read_all, start_old
 from support.timing import DEADLINE_S
 
 pytestmark = pytest.mark.slow
@@ -48,9 +49,9 @@ def store(node: Node, marks: Iterable[int], stream: Callable[[int], str] = lambd
 
 
 def begin_job(node: Node, clocks: Clocks | None, wait_s: int = DEADLINE_S,
-              args: list[str] | None = None) -> subprocess.Popen[str]:
+              args: list[str] | None = None, category: str = "person") -> subprocess.Popen[str]:
     """Starts the job with the time of these clocks, or with the machine's. Without `args`, it gets that time's date."""
-    program = JOB.replace("9090", str(node.port)).replace("2 * 86400", str(wait_s))
+    program = JOB.replace("9090", str(node.port)).replace("2 * 86400", str(wait_s)).replace("person", category)
     now = clocks.now_ms() / 1000 if clocks else time.time()
     args = [time.strftime("%F", time.gmtime(now))] if args is None else args
     return subprocess.Popen([sys.executable, "-c", program.replace("time.time()", str(now)), *args],
@@ -58,8 +59,8 @@ def begin_job(node: Node, clocks: Clocks | None, wait_s: int = DEADLINE_S,
 
 
 def run_job(node: Node, clocks: Clocks | None, wait_s: int = DEADLINE_S,
-            args: list[str] | None = None) -> tuple[int, str]:
-    with begin_job(node, clocks, wait_s, args) as job:
+            args: list[str] | None = None, category: str = "person") -> tuple[int, str]:
+    with begin_job(node, clocks, wait_s, args, category) as job:
         try:
             said, _ = job.communicate(timeout=2 * DEADLINE_S)
         finally:
@@ -182,16 +183,16 @@ def test_regular_runs_need_no_date_and_an_outage_needs_it_once(moved: Start, clo
     assert [run_job(node, clocks, args=args)[0] for args in ([], None, [])] == [1, 0, 0]
 
 
-def test_events_without_a_position_fail_the_job(start: Start, next_port: Callable[[], int]) -> None:
-    """A cluster of an old data format gives no positions while it hasn't heard all nodes."""
-    with Cluster(unstarted_cluster(start, next_port, 3, CONFIG)) as cluster:
-        first, second, _ = cluster.nodes
-        make_older(cluster.nodes, 1)
-        second.start(wait=False)
-        store(first.start(), [1])
-        cluster.start()
-        assert run_job(first, None) == (1, "person-1 has events without a time")
-        assert on_disk(first.dir) == {1}
+def test_events_without_a_position_fail_the_job(start: Start) -> None:
+    """The job is pointed at a category of the old store."""
+    node = start_old(start, **{"deletion.streams": "*"})
+    with node.client() as client:
+        before = read_all(client)
+    category = before[0].stream.partition("-")[0]
+    code, said = run_job(node, None, category=category)
+    assert code == 1 and said.startswith(f"{category}-") and said.endswith(" has events without a time")
+    with node.client() as client:
+        assert read_all(client) == before
 
 
 def test_a_stream_that_may_not_be_erased_fails_the_job(moved: Start, clocks: Clocks) -> None:

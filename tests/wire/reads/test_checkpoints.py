@@ -16,7 +16,6 @@ from pathlib import Path
 
 import pytest
 from support.clocks import Clocks
-from support.cluster import start_older
 from support.command_line import sierradb
 from support.commits import commit, event, in_each_bucket, request
 from support.loopback import Ports, loopback_cluster
@@ -321,20 +320,6 @@ def test_clusters_of_one_name_are_told_apart_before_any_checkpoint(tmp_path_fact
             backup = back_up(cluster.nodes[1])
             checkpoints.append(checkpoint_of(cluster.nodes[2]))
     assert verdicts(restore(backup), *checkpoints) == [0, None]
-
-
-@pytest.mark.slow
-def test_a_backup_of_an_older_format_names_the_bare_positions_that_stay_valid(start, back_up):
-    """Format 13 can't store a lineage, so only a position without its history can be used again."""
-    node, restored = start_older(start, 13), start(wait=None)
-    with node.client() as client:
-        client.ok("EAPPEND", "order-17", "Placed")
-    backup, old_format = back_up(node), node.data_format()
-    checkpoint = checkpoint_of(node)
-    said = sierradb(restored, "restore", backup).stdout
-    assert f"bare position, if that is at most {position(checkpoint)}." in said
-    assert restored.data_format() == old_format
-    assert verdicts(restored.start(), checkpoint, position(checkpoint)) == [0, None]
 
 
 @pytest.mark.slow

@@ -1,9 +1,8 @@
-"""Tests the positions that appends get in the global order: their replies, their order, and when a store turns them on.
+"""Tests the positions that appends get in the global order: their replies, and their order.
 
 A position is close to the time in nanoseconds, and at least FLOOR. Of each 4096 numbers, a bucket owns one consecutive
-"lane". A new store has positions from its first event. An upgraded one (`start_old`, `start_as_upgraded`) turns them on
-when a client asks for one, which raises its data format to ORDER_FORMAT. Its older events get positions computed from
-their sequence and partition. `shop(n)` gives n (stream, event type) pairs across all buckets.
+"lane". A new store has positions from its first event. `shop(n)` gives n (stream, event type) pairs across all
+buckets.
 
 A bucket is one log of the store (4 by default), and holds the partitions whose number modulo 4 is its own. Each bucket
 has a process, and netd is the process for clients. EMAPPEND appends several events in one transaction, and EPOSITION
@@ -19,14 +18,12 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 
 import pytest
-from shared.data_files import NEW_FORMAT
 from support import ids
-from support.cluster import Cluster, start_as_upgraded, three_nodes
+from support.cluster import Cluster, three_nodes
 from support.node import Node, Start, port_free, wait_for
-from support.ordered import FLOOR, PER_MS, append, shop, start_old
+from support.ordered import FLOOR, PER_MS, append, shop
 from support.resp import Client, Error, as_dict, encode
 
-ORDER_FORMAT = 9
 LANE = 1024  # the size of a lane with 4 buckets
 
 
@@ -43,7 +40,7 @@ def is_ascending(positions: list[int]) -> bool:
 
 
 def state(client: Client) -> str:
-    """Returns "on" or "off" for positions, and asserts that INFO and HELLO agree."""
+    """Returns what HELLO says of positions, and asserts that INFO agrees."""
     name, value = list(as_dict(client.ok("HELLO")).items())[-1]
     assert name == "positions" and b"\r\npositions:%b\r\n" % value in client.ok("INFO", "server")
     return value.decode()
@@ -159,25 +156,7 @@ def test_a_new_store_has_positions_from_its_first_event(start: Start) -> None:
     node = start()
     with node.client() as client:
         assert position(client.ok("EAPPEND", "order-1", "Placed")) >= FLOOR
-        assert state(client) == "on" and node.data_format() == NEW_FORMAT
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("command", [("EPOSITION",), ("ESCAN", "fresh-1", "-", "+", "FIELDS", 1, "position")])
-def test_an_upgraded_store_begins_when_a_position_is_asked_for(start: Start, command: tuple[object, ...]) -> None:
-    node = start_old(start)
-    old_format = node.data_format()
-    early = ("EAPPEND", "fresh-1", "Early", "EXPECTED_VERSION", "empty", "IDEMPOTENCY_KEY", "early")
-    with node.client() as client:
-        reply = client.ok(*early)
-        assert "position" not in as_dict(reply)
-        assert state(client) == "off" and node.data_format() == old_format < ORDER_FORMAT
-        client.ok(*command)
-        assert state(client) == "on" and node.data_format() == ORDER_FORMAT
-        assert position(client.ok("EAPPEND", "fresh-1", "Late", "EXPECTED_VERSION", 0)) >= FLOOR
-        assert client.ok(*early) == reply
-        computed = (1 << 40) + (reply["partition_sequence"] << 16) + reply["partition_id"]
-        assert client.ok("ESCAN", "fresh-1", 0, 0, "FIELDS", 1, "position")["events"] == [[b"%d" % computed]]
+        assert state(client) == "on"
 
 
 @pytest.fixture
@@ -193,7 +172,7 @@ def test_a_new_cluster_begins_by_itself(cluster: Cluster) -> None:
     for node in cluster.nodes:
         with node.client() as client:
             assert is_ascending([append(client, [event])[0].position for event in shop(8)])
-            assert state(client) == "on" and node.data_format() == NEW_FORMAT
+            assert state(client) == "on"
 
 
 @pytest.mark.slow
@@ -211,7 +190,6 @@ def test_appends_that_come_before_a_new_cluster_is_complete_get_positions(cluste
 
 @pytest.mark.slow
 def test_a_new_cluster_that_lacks_a_bucket_takes_appends(cluster: Cluster) -> None:
-    """Those appends get no positions, because the missing node may run any version."""
     for node in cluster.nodes[:2]:
         node.config["replication.factor"] = 1
         node.start(wait=False)
@@ -220,22 +198,4 @@ def test_a_new_cluster_that_lacks_a_bucket_takes_appends(cluster: Cluster) -> No
     with first.client() as client:
         appends = [("EAPPEND", stream, name) for stream, name in shop(16)]
         stored = wait_for("an append", lambda: [one for one in client.pipeline(appends) if not isinstance(one, Error)])
-        assert not any("position" in as_dict(reply) for reply in stored) and state(client) == "off"
-
-
-@pytest.mark.slow
-def test_an_empty_disk_in_an_upgraded_cluster_raises_nothing(cluster: Cluster) -> None:
-    """A node with a new directory must not turn positions on, as it would in a new cluster."""
-    start_as_upgraded(cluster.nodes, cluster.wait_ok)
-    emptied = cluster.nodes[2]
-    emptied.kill()
-    emptied.dir += "-new"
-    emptied.start(wait=False)
-    cluster.wait_ok()
-    with cluster.nodes[0].client() as client, emptied.client() as other:
-        assert "position" not in as_dict(other.ok("EAPPEND", "order-1", "Placed"))
-        assert [node.data_format() for node in cluster.nodes] == [1, 1, 1]
-        client.ok("EPOSITION")
-        assert position(other.ok("EAPPEND", "order-1", "Paid")) >= FLOOR
-    with cluster.nodes[1].client() as idle:
-        wait_for("a node that nobody has asked", lambda: b"positions:on" in idle.ok("INFO", "server"))
+        assert all(position(reply) >= FLOOR for reply in stored)

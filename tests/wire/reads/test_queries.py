@@ -17,7 +17,7 @@ import pytest
 from shared.replies import error_of
 from shared.users import Users, digest
 from support import ids, ordered
-from support.cluster import start_older, three_nodes
+from support.cluster import three_nodes
 from support.groups import Group, entries_of
 from support.node import Node, wait_for
 from support.resp import Client, Error, as_dict
@@ -424,17 +424,7 @@ def test_a_group_shares_the_events_of_a_tag(node: Node, client: Client, tag: str
 
 
 @pytest.mark.slow
-def test_a_group_of_a_tag_raises_the_format(start: Callable[..., Node]) -> None:
-    """Tags need data format 12. A read stores nothing, so it doesn't raise the format."""
-    with start_older(start, 9) as node, node.client() as client:
-        assert query(client, "{k}", "TAGS", "a") == (False, 0, []) and client.ok("XRANGE", "$tag-a", "-", "+") == []
-        assert node.data_format() < 12
-        Group(client, "$tag-a").create()
-        assert node.data_format() == 12
-
-
-@pytest.mark.slow
-def test_a_query_switches_positions_on(start: Callable[..., Node]) -> None:
+def test_a_query_finds_events_without_positions(start: Callable[..., Node]) -> None:
     """Events of version 0.2.0 get computed positions, and match items without tags."""
     with ordered.start_old(start) as node, node.client() as client:
         old = as_dict(as_dict(client.ok("EPSCAN", 7, "-", "+", "COUNT", 1))["events"][0])

@@ -10,8 +10,6 @@ from typing import Any
 
 from support.node import Node, wait_for
 
-RUNS_FORMAT = 13
-NEW_FORMAT = 17  # of a new store
 # Without compression, marks can be found in files.
 RUNS_CONFIG = {"bucket.count": 1, "segment.size_bytes": 128 << 10, "segment.compression": False,
                "deletion.streams": "*", "deletion.within_ms": 1000}

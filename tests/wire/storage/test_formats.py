@@ -1,36 +1,57 @@
-"""Tests that the first stream name over 64 bytes raises the data format from 1 to 2, because 0.1.0 can't read it.
+"""Tests that a store of an earlier release takes today's data format when it is opened or restored, and long names.
 
-The format is recorded in the data directory, and keeps an older version from opening it. A cluster raises it only when
-all nodes are known to support it. `start_old` and `start_as_upgraded` start stores of format 1. netd is a node's
-process for clients, which also talks to the other nodes. The id `N-1` is that of a stream's event with version N."""
+The format is a number in the data directory's meta.json. `0.1.0/sealed` is a recorded store of format 1 with several
+segments, which have no snapshots of consumer groups. The id `N-1` is that of a stream's event with version N."""
 
-import os
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
-from support.cluster import Cluster, start_as_upgraded, three_nodes
-from support.node import Node, wait_for
-from support.ordered import start_old
-from support.resp import Error
+from shared.backups import restore
+from support.groups import Group
+from support.node import Node, Start
+from support.ordered import FLOOR, append, read_all, recorded_node
 
+FORMAT = 18
 LONG = "tenant-7/order/" + "x" * 240
 assert len(LONG) == 255
 
 
-def test_the_first_long_name_raises_the_format(start: Callable[..., Node]) -> None:
-    node = start_old(start)
-    with node.client() as client:
-        assert client.cmd("XADD", "s" * 64, "*", "event_name", "Short") == b"0-1"
-        assert node.data_format() == 1
-        assert client.cmd("XADD", LONG, "0-1", "event_name", "First") == b"0-1"
-        assert node.data_format() == 2
-        assert "between 1 and 255" in client.cmd("XADD", LONG + "y", "*", "event_name", "E").text
+def check_upgraded(node: Node) -> None:
+    """The node reads no sealed segment to look for groups, and has all that a new store has."""
+    with node.start().client() as client:
+        old = read_all(client)
+        [new] = append(client, [(LONG, "Placed")])
+        assert old[-1].position < FLOOR <= new.position
+        assert len(Group(client, LONG).create().read("worker")) == 1
+    node.stop()
+    assert node.data_format() == FORMAT and node.verify()[0]
+    assert "groups.rebuild" not in node.log_text()
+
+
+def test_an_old_store_takes_the_format_at_its_first_start(start: Start) -> None:
+    node = recorded_node(start, "0.1.0/sealed")
+    assert node.data_format() == 1
+    check_upgraded(node)
+    node.start()
+    assert node.log_text().count("data.upgraded") == 1
+
+
+@pytest.mark.slow
+def test_an_old_backup_is_restored_in_the_format(start: Start, tmp_path: Path) -> None:
+    old = recorded_node(start, "0.1.0/sealed")
+    old.cli("backup", str(tmp_path), "-d", old.dir, "--offline", "--rate", "0")
+    [path] = tmp_path.glob("2*")
+    node = restore(start, path, config=old.config)[0]
+    assert (old.data_format(), node.data_format()) == (1, FORMAT)
+    check_upgraded(node)
 
 
 @pytest.mark.slow
 def test_long_names_work_everywhere(start: Callable[..., Node]) -> None:
     node = start({"segment.size_bytes": 131072})
     with node.client() as client:
+        assert "between 1 and 255" in client.cmd("XADD", LONG + "y", "*", "event_name", "E").text
         assert client.cmd("MULTI") == b"OK"
         client.cmd("XADD", LONG, "*", "event_name", "A")
         client.cmd("XADD", LONG, "*", "event_name", "B")
@@ -52,53 +73,3 @@ def test_long_names_work_everywhere(start: Callable[..., Node]) -> None:
     node.stop()
     clean, output = node.verify()
     assert clean, output
-
-
-@pytest.mark.slow
-def test_a_backup_keeps_its_format(start: Callable[..., Node], tmp_path: str) -> None:
-    node = start_old(start)
-    with node.client() as client:
-        assert client.cmd("XADD", LONG, "*", "event_name", "E") == b"0-1"
-    node.cli("backup", "-d", node.dir, str(tmp_path))
-    node.kill()
-    (name,) = [name for name in os.listdir(tmp_path) if name.startswith("2")]
-    restored = node.dir + "-restored"
-    node.cli("restore", "-d", restored, os.path.join(tmp_path, name))
-    node.dir = restored
-    assert node.data_format() == 2
-    node.start()
-    with node.client() as client:
-        assert client.cmd("XLEN", LONG) == 1
-
-
-@pytest.fixture
-def cluster(tmp_path: str, next_port: Callable[[], int]) -> Cluster:
-    with three_nodes(tmp_path, next_port) as cluster:
-        yield cluster
-
-
-@pytest.mark.slow
-def test_all_nodes_must_know_long_names(cluster: Cluster) -> None:
-    """A node that hasn't been heard from since netd's restart may run any version."""
-    start_as_upgraded(cluster.nodes, cluster.wait_ok)
-    cluster.nodes[2].kill()
-    cluster.nodes[0].kill_child("netd")
-    cluster.nodes[0].wait_ready()
-    with cluster.nodes[0].client() as client:
-        assert client.cmd("XADD", "short", "*", "event_name", "E") == b"0-1"
-        answer = client.cmd("XADD", LONG, "*", "event_name", "E")
-        assert isinstance(answer, Error) and answer.text.startswith(
-            "TRYAGAIN node 2 hasn't been reachable since this one was started: this needs 0.2.0 or newer"), answer
-        assert [node.data_format() for node in cluster.nodes[:2]] == [1, 1]
-        cluster.nodes[2].start(wait=False)
-        cluster.wait_ok()
-        assert client.cmd("XADD", LONG, "*", "event_name", "E") == b"0-1"
-        assert [node.data_format() for node in cluster.nodes] == [2, 2, 2]
-    # A node whose directory was lost learns the format from the others.
-    cluster.nodes[1].kill()
-    cluster.nodes[1].dir += "-new"
-    cluster.nodes[1].start(wait=False)
-    cluster.wait_ok()
-    wait_for("the new directory has the cluster's format", lambda: cluster.nodes[1].data_format() == 2)
-    with cluster.nodes[1].client() as client:
-        assert client.cmd("XLEN", LONG) == 1

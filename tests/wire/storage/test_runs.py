@@ -1,16 +1,15 @@
 """Tests sorted runs on a real node: what they hold, what operators see of them, and that nothing depends on them.
 
 A run is a derived copy of sealed segments in which each stream's events lie together, as a "bundle". Background merges
-combine runs as in an LSM tree. `runs.content` selects whether they hold the events, which needs RUNS_FORMAT, only their
-addresses, or nothing. Segments that no run has yet are "uncovered".
+combine runs as in an LSM tree. `runs.content` selects whether they hold the events, only their addresses, or
+nothing. Segments that no run has yet are "uncovered".
 
 RUNS_CONFIG gives one bucket with small segments. Each payload has a numbered "mark": `on_disk` finds those in files,
 `shown` in replies, and `marks.kept()` has the ones that weren't erased.
 
 A bucket is one log of the store, and a segment one file of it. An erasure removes an event's content, and compaction
 then rewrites the files that had it. `wait_gone` waits until the node reports that as done, and `wait_merged` until it
-has runs and no merge is left. `node.total` sums a metric. `start_older(start, 9, ...)` starts a store of data format 9,
-and a new store has NEW_FORMAT."""
+has runs and no merge is left. `node.total` sums a metric."""
 
 import json
 import os
@@ -21,8 +20,7 @@ import time
 from pathlib import Path
 
 import pytest
-from shared.data_files import NEW_FORMAT, RUNS_CONFIG, RUNS_FORMAT, run_files, runs_folder, wait_merged
-from support.cluster import start_older
+from shared.data_files import RUNS_CONFIG, run_files, runs_folder, wait_merged
 from support.loopback import Ports, loopback_cluster
 from support.marks import Marks, on_disk, wait_gone
 from support.node import StartError, wait_for
@@ -64,7 +62,6 @@ def dumped(node, path):
 def test_a_new_store_copies_its_events_and_erases_them_there_too(start):
     node = start(RUNS_CONFIG)
     marks = filled(node)
-    assert node.data_format() == NEW_FORMAT
     assert node.total("run_bytes") == sum(path.stat().st_size for path in run_files(node))
     assert node.total("merges_total") > 0 and node.total("uncovered_segments") < 2
     assert set(range(600)) <= on_disk(runs_folder(node))
@@ -80,20 +77,17 @@ def test_a_new_store_copies_its_events_and_erases_them_there_too(start):
 
 @pytest.mark.slow
 def test_the_key_chooses_what_runs_hold(start):
-    """The default `auto` never raises the data format, so in this older store it keeps the runs of addresses."""
+    """`auto` is another word for `events`."""
     # The first compaction after a start seals a segment, and so causes a merge.
-    node = start_older(start, 9, RUNS_CONFIG | {"runs.content": "addresses", "deletion.within_ms": 86_400_000})
+    node = start(RUNS_CONFIG | {"runs.content": "addresses", "deletion.within_ms": 86_400_000})
     marks = filled(node)
-    assert node.data_format() < RUNS_FORMAT and not on_disk(runs_folder(node))
+    assert not on_disk(runs_folder(node))
     address_bytes = node.total("run_bytes")
-    restart(node, runs__content="auto")
-    assert shown(node, marks) == marks.kept()
-    assert node.data_format() < RUNS_FORMAT and node.total("merges_total") == 0
 
-    restart(node, runs__content="events")
+    restart(node, runs__content="auto")
     wait_for("runs of events", lambda: on_disk(runs_folder(node)))
     wait_merged(node)
-    assert node.data_format() == RUNS_FORMAT and node.total("run_bytes") > 4 * address_bytes
+    assert node.total("run_bytes") > 4 * address_bytes
     assert shown(node, marks) == marks.kept()
 
     restart(node, runs__content="none")
