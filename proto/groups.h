@@ -46,7 +46,7 @@ enum group_setting {
     SETTING_LEASE = 1,
     SETTING_DELIVERIES = 2,
     SETTING_BACKOFF = 4,
-    SETTING_FILTER = 8, /* A leader before version 0.7.0 ignores it, as its reply shows. */
+    SETTING_FILTER = 8,
 };
 
 enum nack_mode { NACK_SILENT, NACK_FAIL, NACK_FATAL };

@@ -35,8 +35,6 @@ enum guard_kind {
     GUARD_COMMAND,    /* no request with another hash than `length` has stored `event_id` */
     GUARD_CHAIN,      /* this leader has stored `length` appends of the chain `event_id` */
 };
-/* The text of ERR_INVALID for a kind of guard that the leader doesn't know. */
-#define GUARDS_MALFORMED "the list of guards is malformed"
 
 enum read_mode {
     READ_DEFAULT, /* any replica that is up to date, cut at its watermark */

@@ -198,7 +198,7 @@ static void init_appends(struct bucket *bucket)
                         .transaction_bytes_max = config->transaction_bytes_max,
                         .timers_max = or_default(config->timers_max, TIMERS_MAX),
                         .timers_per_turn = or_default(config->timers_per_turn, TIMERS_PER_TURN),
-                        .evictor.idle_max = config->idle_settings_max,
+                        .idle_settings_max = config->idle_settings_max,
                         .schedules.wait.link = PAGER_NO_LINK,
                         .ages.wait.link = PAGER_NO_LINK};
     bucket->transactions =

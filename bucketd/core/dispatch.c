@@ -129,8 +129,6 @@ void bucket_on_peer_message(struct bucket *bucket, uint32_t node, const struct m
         raft_on_message(bucket->raft, node, msg);
     if (repairs || msg->tag == TAG_tick)
         repair_on_message(bucket, node, msg);
-    if (msg->tag == TAG_tick)
-        evictions_on_tick(&bucket->writer, &msg->u.tick);
 }
 
 void bucket_on_cpu(struct bucket *bucket, bool is_short)

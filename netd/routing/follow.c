@@ -52,14 +52,8 @@ static void leave_followed(struct route *route, struct target *old)
     target_unfollow(old, FOLLOW_BUCKET);
 }
 
-/* FOLLOW_BUCKET is ended only if it was requested, because older releases don't know it. */
 void target_unfollow(struct target *target, uint32_t partition)
 {
-    if (partition == FOLLOW_BUCKET) {
-        if (!target->route->follows_bucket)
-            return;
-        target->route->follows_bucket = false;
-    }
     msg_pack_unfollow_req(target_outbox(target),
                           &(struct msg_unfollow_req){.partition = partition});
 }

@@ -62,7 +62,6 @@ struct route {
     uint32_t target_count;        /* places below it may be vacant */
     struct target *local;         /* NULL: this node holds no replica */
     struct target *follow;        /* whom its partitions are followed at; NULL: nobody is up */
-    bool follows_bucket;          /* it was asked for FOLLOW_BUCKET, which older programs lack */
     bool told;                    /* the local process has told its `reached` */
     uint64_t reached;             /* the highest that any replica has told */
     struct lane lane;

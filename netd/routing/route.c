@@ -508,8 +508,6 @@ static void send_call(struct target *target, struct call *call, enum slot_kind k
         tell_of_appends(route->router, &call->msg);
     if (call->is_bound)
         fresh_on_send(route, call);
-    if (call->msg.tag == TAG_follow_req && call->msg.u.follow_req.partition == FOLLOW_BUCKET)
-        route->follows_bucket = true;
     msg_pack(target_outbox(target), &call->msg);
 }
 

@@ -17,9 +17,8 @@
 #include "proto/groups.h"
 #include "proto/key.h"
 
+/* The rest of a bucket that has failed or refused, and so has promised no news. */
 #define FAILED_REST_MS 1000u
-/* The rest of a bucket that sends no news. Each line adds a millisecond, up to FAILED_REST_MS. */
-#define POLL_REST_MS 50u
 /* The rest of a bucket that has promised news, in case the news gets lost. */
 #define QUIET_REST_MS 60000u
 /* A line outlives its last waiter, who will probably be back, because a new line has to ask all
@@ -132,7 +131,7 @@ void lines_tick(struct lines *lines, uint64_t now_ms)
 
 /* --- waiters --- */
 
-/* Prefers a due source. Otherwise picks one that is full, or for a new command one that is polled,
+/* Prefers a due source. Otherwise picks one that is full, or for a new command one that has failed,
  * because only the bucket itself can report a full group or an error. */
 uint32_t waiter_pick(const struct waiter *waiter, const bool *done, uint32_t from)
 {
@@ -140,12 +139,12 @@ uint32_t waiter_pick(const struct waiter *waiter, const bool *done, uint32_t fro
     uint32_t second = LINE_NO_BUCKET;
     for (uint32_t i = 0, at = from; i < line->count; i++, at = at + 1 < line->count ? at + 1 : 0) {
         const struct source *source = &line->sources[at];
-        const bool is_polled = !source->will_wake && source->rest_until_ms != 0;
+        const bool has_failed = !source->will_wake && source->rest_until_ms != 0;
         if (done[at])
             continue;
         if (is_due(source))
             return at;
-        if (second == LINE_NO_BUCKET && (source->is_full || (is_polled && !waiter->was_woken)))
+        if (second == LINE_NO_BUCKET && (source->is_full || (has_failed && !waiter->was_woken)))
             second = at;
     }
     return second;
@@ -176,9 +175,8 @@ void waiter_note(struct waiter *waiter, const struct msg_group_reply *reply)
         source->wanted =
             reply != NULL && (reply->more || (reply->outcome != GROUP_DONE && !source->is_full));
     line->may_be_due |= source->wanted > 0;
-    const uint64_t poll_ms = reply != NULL ? POLL_REST_MS + line->lines->count : FAILED_REST_MS;
-    source->rest_until_ms = line->lines->now_ms +
-                            (source->will_wake ? QUIET_REST_MS : min_u64(poll_ms, FAILED_REST_MS));
+    source->rest_until_ms =
+        line->lines->now_ms + (source->will_wake ? QUIET_REST_MS : FAILED_REST_MS);
     line->look_ms = min_u64(line->look_ms, source->rest_until_ms);
 }
 

@@ -6,7 +6,7 @@
  * Each answer that says that there is more wakes two further ones. One event thus wakes one of
  * 10,000 consumers, and many events soon wake many. News that no waiter is free for is passed back.
  *
- * A bucket that has failed, or whose version sends no news, is asked again after a rest. */
+ * A bucket that has failed is asked again after a rest. */
 #pragma once
 
 #include <sys/queue.h>

@@ -547,8 +547,7 @@ static bool wants(const struct source *source, const struct rec_stored_event *ev
     return event->version >= source->next && is_of_stream(event, stream, &source->key);
 }
 
-/* Delivers the event, if the filter lets it through. Replicas do the same for history, but those of
- * an older version: such a node may have joined the cluster later. False: there is no room. */
+/* Delivers the event, if the filter lets it through. False: there is no room. */
 static bool take(struct source *source, struct live_event *event)
 {
     const struct filter *filter = source->subscription->filter;

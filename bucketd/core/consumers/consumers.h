@@ -48,7 +48,6 @@ struct consumers {
     struct changes batch;               /* changes that are decided, and not yet in the log */
     uint64_t batch_room;                /* the bytes that the log has reserved for the batch */
     struct decision decision;           /* the last decision */
-    struct buf seen;                    /* the list `seen` of the last answer */
     struct own_scan counting, checking; /* the scans of lag.c and of deleted.c */
     uint64_t check_at_ns;               /* deleted.c checks nothing before this time. */
     uint64_t clear_all_at_ns;           /* see deleted_pending_on_full */

@@ -253,8 +253,8 @@ static enum err find_ends(struct group_task *task, const struct groups *groups)
     task->seen_idx = wal_commit_idx(events->wal);
     for (uint32_t i = 0; i < count;
          i++, partition = partition_after(partition, groups->bucket_count)) {
-        task->watermark = commit_partition(&events->partitions, partition)->watermark;
-        BUF_PUSH(uint64_t, ends, gives ? task->watermark : wal_next_seq(events->wal, partition));
+        const uint64_t watermark = commit_partition(&events->partitions, partition)->watermark;
+        BUF_PUSH(uint64_t, ends, gives ? watermark : wal_next_seq(events->wal, partition));
     }
     if (key->kind != KEY_STREAM)
         return ERR_OK;
@@ -339,27 +339,14 @@ static void keep_reasons(struct groups *groups, const struct decision *decision)
     }
 }
 
-/* `seen` is for netds of version 0.3.0, which follow the partitions. */
 static void answer(struct group_task *task, bool wrote)
 {
     struct consumers *consumers = task->consumers;
     struct events *events = consumers->events;
-    const struct groups *groups = consumers->decision.groups;
     struct msg_group_reply *reply = &consumers->decision.reply;
-    struct buf *seen = &consumers->seen;
-    uint32_t partition;
-    (void)groups_partitions(groups, &task->key, &partition);
-    seen->len = 0;
-    for (size_t i = 0; task->req->op == GROUP_READ && i < BUF_COUNT(uint64_t, &task->known.ends);
-         i++, partition = partition_after(partition, groups->bucket_count)) {
-        uint64_t end = BUF_ITEMS(uint64_t, &task->known.ends)[i];
-        place_pack(seen, (struct group_place){
-                             partition, task->key.kind == KEY_STREAM ? task->watermark : end});
-    }
     reply->req_id = task->req->req_id;
     reply->found = buf_span(&consumers->decision.found);
     reply->idle = buf_span(&consumers->decision.idle);
-    reply->seen = buf_span(seen);
     struct buf *out = answers_begin(&events->answers, task->request.link, reply->req_id, !wrote);
     if (out == NULL)
         return;

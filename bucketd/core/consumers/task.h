@@ -21,7 +21,6 @@ struct group_task {
     uint32_t token;
     struct buf filter;
     struct group_start start; /* only with GROUP_AFTER_POSITION */
-    uint64_t watermark;       /* the watermark of a stream's partition when `known` was begun */
     uint64_t seen_idx;        /* the commit index at that time */
     uint64_t held_bytes;      /* the task's share of consumers->held_bytes */
 

@@ -130,7 +130,6 @@ void groups_release(struct consumers *consumers)
     wakeups_release(&consumers->wakeups);
     decision_release(&consumers->decision);
     buf_release(&consumers->batch.bytes);
-    buf_release(&consumers->seen);
 }
 
 /* The setting of an empty stream may be evicted from memory, and is then found in the log. Only a

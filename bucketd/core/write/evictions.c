@@ -2,10 +2,9 @@
  * them again after a refill. timers/retentions.h has the rules.
  *
  * An eviction is a permanent record, unless it is also the trim that empties the stream. So the
- * leader evicts only if all of these hold:
+ * leader evicts only if both of these hold:
  * 1. At least IDLE_SETTINGS_MAX settings are idle.
  * 2. The stream wasn't refilled before, or has had time to be refilled again.
- * 3. No replica of version 0.4.0 was heard lately.
  *
  * A tombstone is evicted at once. */
 #include "bucketd/core/write/write.h"
@@ -17,10 +16,6 @@
 #define LINGER_MS_MIN  3600000U
 #define LOADS_PER_TURN 64U
 #define LOAD_RETRY_NS  (5000 * NS_PER_MS)
-/* A replica of version 0.4.0 that has been silent for this long may be gone. */
-#define OLD_PEER_NS (60000 * NS_PER_MS)
-
-static uint64_t load(struct writer *writer, uint64_t now_ns);
 
 /* Rule 2. It ends when as many settings are idle as there may be timers, which bounds the table at
  * twice that limit. */
@@ -30,45 +25,20 @@ static bool lingers(const struct writer *writer, const struct retention_timer *r
            events_timers(writer->events)->settings.inactive < writer->timers_max;
 }
 
-uint64_t evictions_turn(struct writer *writer, uint64_t now_ns)
-{
-    struct evictor *evictor = &writer->evictor;
-    if (evictor->has_deferred && now_ns >= evictor->paused_until_ns) {
-        evictor->has_deferred = false;
-        timer_table_rearm(events_timers(writer->events));
-    }
-    return min_u64(load(writer, now_ns),
-                   evictor->has_deferred ? evictor->paused_until_ns : UINT64_MAX);
-}
-
-/* Rule 3. A replica of version 0.4.0 would keep the evicted settings, and still have them after its
- * upgrade. Its heartbeats lack `evicts`. */
-void evictions_on_tick(struct writer *writer, const struct msg_tick *tick)
-{
-    struct env *env = writer->events->env;
-    if (tick->evicts == 0)
-        writer->evictor.paused_until_ns = env->ops->now_ns(env) + OLD_PEER_NS;
-}
-
 /* An eviction needs a stream that has had events, and a log with positions (stamps_high). */
 enum err evictions_choose(struct writer *writer, const struct retention_timer *retention,
                           const struct stream_ref *stream, struct uuid *ret_id)
 {
     struct events *events = writer->events;
-    struct evictor *evictor = &writer->evictor;
     const uint64_t idle = events_timers(events)->settings.inactive + (retention->stored.flags == 0);
-    const uint64_t idle_max = evictor->idle_max != 0 ? evictor->idle_max : IDLE_SETTINGS_MAX;
+    const uint64_t idle_max =
+        writer->idle_settings_max != 0 ? writer->idle_settings_max : IDLE_SETTINGS_MAX;
     if (stream->ends.next == 0 || stamps_high(events) == 0)
         return ERR_NOTFOUND;
-    /* A tombstone is evicted at once, because a replica of version 0.4.0 has none. */
-    if (!stored_retention_is_set(&retention->stored))
-        return evicted_find_free_id(events, stream, ret_id);
-    if (idle < idle_max || lingers(writer, retention))
+    if (stored_retention_is_set(&retention->stored) &&
+        (idle < idle_max || lingers(writer, retention)))
         return ERR_NOTFOUND;
-    if (events->env->ops->now_ns(events->env) >= evictor->paused_until_ns)
-        return evicted_find_free_id(events, stream, ret_id);
-    evictor->has_deferred = true;
-    return ERR_NOTFOUND;
+    return evicted_find_free_id(events, stream, ret_id);
 }
 
 void evictions_postpone(struct writer *writer, struct retention_timer *retention, uint64_t time_ms)
@@ -98,7 +68,7 @@ enum err evictions_store(struct writer *writer, const struct retention_timer *re
 
 /* Loads the settings of refilled streams, and returns the next wanted time. The end of a read
  * brings a turn by itself. */
-static uint64_t load(struct writer *writer, uint64_t now_ns)
+uint64_t evictions_turn(struct writer *writer, uint64_t now_ns)
 {
     struct events *events = writer->events;
     struct timers *loads = &events_timers(events)->settings.loads;

@@ -28,7 +28,8 @@ bool guards_check(struct events *events, uint32_t link, const struct msg_append_
     while (list.len > 0) {
         struct rec_guard guard;
         if (rec_next_guard(&list, &guard) != ERR_OK || guard.kind > GUARD_CHAIN) {
-            request_fail(events->env, link, req->req_id, ERR_INVALID, GUARDS_MALFORMED);
+            request_fail(events->env, link, req->req_id, ERR_INVALID,
+                         "the list of guards is malformed");
             return false;
         }
         struct msg_fail_reply refusal = {.req_id = req->req_id, .label = guard.label};

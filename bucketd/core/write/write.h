@@ -102,12 +102,6 @@ struct age_sweep {
     uint64_t rest_until_ns;
 };
 
-struct evictor {
-    uint64_t idle_max; /* Evictions begin at this many idle settings. 0 means the default. */
-    uint64_t paused_until_ns;
-    bool has_deferred; /* Some settings are to be looked at again after that pause. */
-};
-
 struct writer {
     struct events *events;
     struct consumers *consumers;
@@ -122,8 +116,8 @@ struct writer {
     uint64_t timers_max, timers_per_turn;
     struct firing schedules, ages;
     struct age_sweep sweep;
-    struct evictor evictor;
-    struct buf copy; /* the packed copy of the schedule that fires */
+    uint64_t idle_settings_max; /* Evictions begin at this many. 0 means the default. */
+    struct buf copy;            /* the packed copy of the schedule that fires */
 };
 
 /* --- store.c --- */
@@ -335,7 +329,6 @@ enum err max_age_resume(struct writer *writer, const struct own_write *write) MU
 /* --- evictions.c --- */
 /* Returns the next wanted time. */
 uint64_t evictions_turn(struct writer *writer, uint64_t now_ns);
-void evictions_on_tick(struct writer *writer, const struct msg_tick *tick);
 /* Decides about a stream that is empty, or is about to be. Returns the id for its eviction, or
  * ERR_NOTFOUND if the setting is to stay in memory. Other errors are those of query_read. */
 enum err evictions_choose(struct writer *writer, const struct retention_timer *retention,

@@ -48,7 +48,7 @@ static bool next_is_filter(const struct args *args)
     return next_is(*args, "MATCH") || next_is(*args, "EVENT") || next_is(*args, "TAGS");
 }
 
-/* A group without settings of its own is stored as older versions store it. */
+/* A group without settings of its own stores no configuration. */
 bool args_group_options(struct args *args, const struct key *key, struct msg_group_req *req,
                         struct buf *packed)
 {

@@ -166,8 +166,7 @@ static void on_first(struct call *call, const struct msg *reply)
 }
 
 /* Takes the last event that is gone, whose sequence bounds the search in the deletion log. The
- * search goes on without it if need be: an older replica skips that event, and its segment may be
- * corrupt. */
+ * search goes on without it if need be, because its segment may be corrupt. */
 static void on_last_gone(struct call *call, const struct msg *reply)
 {
     struct lookup *lookup = lookup_of_call(call);

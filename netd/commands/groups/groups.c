@@ -171,16 +171,14 @@ static void on_configured(struct group_work *work)
  * trusted the first bucket's filter would then lack events of the others. */
 static bool has_one_filter(struct group_work *work)
 {
-    const bool changes = (work->req.number & SETTING_FILTER) != 0;
     struct rec_group_config expected, found;
-    (void)group_config_read(changes ? work->req.config : group_answer(work, 0)->found, &expected);
-    for (uint32_t i = 0; i < work->request->lookup_count; i++) {
+    (void)group_config_read(group_answer(work, 0)->found, &expected);
+    for (uint32_t i = 1; i < work->request->lookup_count; i++) {
         (void)group_config_read(group_answer(work, i)->found, &found);
         if (!span_equal(found.filter, expected.filter)) {
-            request_error(
-                work->request, "ERR",
-                span_str("the group's new filter hasn't reached all buckets: once all "
-                         "nodes run version 0.7.0, repeat XGROUP CONFIG with the filter"));
+            request_error(work->request, "ERR",
+                          span_str("the group's new filter hasn't reached all buckets: repeat "
+                                   "XGROUP CONFIG with the filter"));
             return false;
         }
     }

@@ -195,22 +195,6 @@ START_TEST(empty_streams_do_not_count_towards_the_limit)
 }
 END_TEST
 
-/* A replica of version 0.4.0 would keep what is evicted beside it. A heartbeat without `evicts`
- * shows such a replica, and pauses evictions for a minute. */
-START_TEST(evictions_wait_for_the_last_old_replica)
-{
-    struct bucket_run *run = open_evicting(1);
-    evictions_on_tick(&run->bucket->writer, &(struct msg_tick){0});
-    begin_streams(run, STREAMS, (struct rec_stream_retention){.max_age_s = 1});
-    let_pass(run, 50 * SECOND_NS);
-    check_stream(run, "s0", 1, "");
-    ck_assert_uint_eq(timer_table_count(table_of(run)), STREAMS);
-    let_pass(run, 20 * SECOND_NS);
-    ck_assert_uint_eq(timer_table_count(table_of(run)), 0);
-    bucket_run_free(run);
-}
-END_TEST
-
 /* Version 0.4.0 has removed the evicted setting of s0, and its snapshot has no trace of either. */
 START_TEST(a_complete_table_ignores_earlier_evictions)
 {
@@ -559,7 +543,6 @@ int main(void)
     tcase_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, expired_streams_leave_memory_and_keep_their_settings, 0, 3);
     tcase_add_test(tcase, empty_streams_do_not_count_towards_the_limit);
-    tcase_add_test(tcase, evictions_wait_for_the_last_old_replica);
     tcase_add_test(tcase, a_complete_table_ignores_earlier_evictions);
     tcase_add_loop_test(tcase, settings_are_those_of_a_model, 0, 3);
     SLOW(tcase_add_loop_test(tcase, settings_are_those_of_a_model, 3, 40));

@@ -204,17 +204,6 @@ START_TEST(a_bucket_that_has_failed_is_asked_after_a_second_and_by_new_commands)
 }
 END_TEST
 
-START_TEST(buckets_of_an_older_version_are_polled)
-{
-    struct world world;
-    begin(&world, WAITERS, (struct msg_group_reply){0});
-    ck_assert_uint_eq(asking(&world), 0);
-    lines_tick(&world.lines, 100);
-    ck_assert_uint_eq(asking(&world), BUCKETS);
-    end(&world);
-}
-END_TEST
-
 START_TEST(all_who_wait_hear_that_the_group_is_gone)
 {
     struct world world;
@@ -239,7 +228,6 @@ int main(void)
     tcase_add_test(tcase, news_that_nobody_is_free_for_go_back_and_are_remembered);
     tcase_add_test(tcase, a_new_leader_is_asked);
     tcase_add_test(tcase, a_bucket_that_has_failed_is_asked_after_a_second_and_by_new_commands);
-    tcase_add_test(tcase, buckets_of_an_older_version_are_polled);
     tcase_add_test(tcase, all_who_wait_hear_that_the_group_is_gone);
     return run_case(tcase);
 }

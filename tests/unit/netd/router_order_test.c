@@ -139,13 +139,11 @@ static unsigned count_unfollowed_buckets(void)
     return count;
 }
 
-/* _i says whether the whole bucket is subscribed to. Otherwise FOLLOW_BUCKET must not be sent,
- * because older versions don't know it. */
 START_TEST(a_whole_bucket_is_followed_at_one_replica)
 {
     const struct msg tail = {.tag = TAG_order_tail};
     struct test_call follow;
-    world_submit(&follow, TAG_follow_req, _i ? FOLLOW_BUCKET : 0);
+    world_submit(&follow, TAG_follow_req, FOLLOW_BUCKET);
     world_flush();
     const struct sent *sent = world_next_of(TAG_follow_req);
     world_answer(sent->node, &tail);
@@ -154,10 +152,10 @@ START_TEST(a_whole_bucket_is_followed_at_one_replica)
     world_refuse(sent, ERR_NOT_READY, 0, 0);
     world_pass(50);
     ck_assert_uint_ne(world_next_of(TAG_follow_req)->node, sent->node);
-    ck_assert_uint_eq(count_unfollowed_buckets(), (unsigned)_i);
+    ck_assert_uint_eq(count_unfollowed_buckets(), 1);
     router_unfollow(world.router, 0, FOLLOW_BUCKET);
     world_flush();
-    ck_assert_uint_eq(count_unfollowed_buckets(), 2 * (unsigned)_i);
+    ck_assert_uint_eq(count_unfollowed_buckets(), 2);
 }
 END_TEST
 
@@ -256,7 +254,7 @@ int main(void)
     tcase_add_test(tcase, a_close_finds_the_leader);
     tcase_add_test(tcase, a_close_behind_an_unanswered_append_fails_without_a_quorum);
     tcase_add_test(tcase, ordered_scans_have_the_credit_of_scans_and_give_way_to_appends);
-    tcase_add_loop_test(tcase, a_whole_bucket_is_followed_at_one_replica, 0, 2);
+    tcase_add_test(tcase, a_whole_bucket_is_followed_at_one_replica);
     tcase_add_loop_test(tcase, a_new_netd_holds_appends_until_its_clock_is_set, 0, ENDINGS);
     tcase_add_loop_test(tcase, an_append_leaves_only_with_the_time, 0, 2);
     tcase_add_test(tcase, without_the_time_and_a_leader_an_append_finds_no_quorum);

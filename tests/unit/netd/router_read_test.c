@@ -97,7 +97,7 @@ START_TEST(late_answer_of_one_no_longer_followed)
         }
     }
     ck_assert_uint_eq(asked, 2);
-    ck_assert_uint_eq(unfollowed, world.config.partition.count);
+    ck_assert_uint_eq(unfollowed, world.config.partition.count + 1); /* and the whole bucket */
     world_followed(first_b, 10);
     ck_assert_uint_eq(b.done, 0);
     for (unsigned i = 0; i < world.sent_count; i++) {
