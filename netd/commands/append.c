@@ -49,12 +49,12 @@ enum handled cmd_eappend(struct request *request, struct args *args)
     struct append_args event;
     if (!args_append(args, &event))
         return HANDLED_FAILED;
-    enum handled handled = HANDLED_LATER;
+    enum handled handled = HANDLED_PASSED;
     if ((event.given & OPTION_CHAIN) != 0)
         handled = chain_take(request, &event.link, args->error);
-    if (handled == HANDLED_LATER)
+    if (handled == HANDLED_PASSED)
         handled = check_expectation(request, &event, args->error);
-    if (handled != HANDLED_LATER)
+    if (handled != HANDLED_PASSED)
         return handled;
     if (event.stream.ptr[0] == '$')
         take_placeholder(request, &event);
@@ -77,7 +77,7 @@ enum handled cmd_emappend(struct request *request, struct args *args)
     do {
         struct append_args event;
         if (!args_multi_event(args, &event) ||
-            check_expectation(request, &event, args->error) != HANDLED_LATER)
+            check_expectation(request, &event, args->error) != HANDLED_PASSED)
             return HANDLED_FAILED;
         if (event.key_in_name && !uuid_equal(&event.partition_key, &key)) {
             buf_printf(args->error, "the partition key before a stream's name isn't the first "
@@ -90,10 +90,10 @@ enum handled cmd_emappend(struct request *request, struct args *args)
         if (index > 0)
             mistakes_in_next_stream(request, event.stream);
         enum handled handled = add_event(request, &event, index++, args->error);
-        if (handled != HANDLED_LATER)
+        if (handled != HANDLED_PASSED)
             return handled;
     } while (args->left > 0);
-    return HANDLED_LATER;
+    return HANDLED_PASSED;
 }
 
 /* Under this key, the stream couldn't be read by its name. */
@@ -117,7 +117,7 @@ enum handled cmd_xadd(struct request *request, struct args *args)
     request->append.partition_key = xadd.event.partition_key;
     request->append.must_exist = xadd.must_exist;
     request->append.given_id |= has_id(&xadd.event);
-    enum handled handled = HANDLED_LATER;
+    enum handled handled = HANDLED_PASSED;
     /* Many programs send ~ with each append. It allows that more events stay: so all may. */
     if (xadd.trim.given && rights_may_trim(request, xadd.event.stream))
         add_trim(request, &xadd.trim);
@@ -125,7 +125,7 @@ enum handled cmd_xadd(struct request *request, struct args *args)
         handled = policy_refuse_trim(request, xadd.event.stream, args->error);
     else if (xadd.trim.given || xadd.trim.is_time)
         tell_untrimmed(request, xadd.event.stream, xadd.trim.is_time);
-    if (handled == HANDLED_LATER)
+    if (handled == HANDLED_PASSED)
         handled = add_event(request, &xadd.event, 0, args->error);
     buf_clear(&request->services->entry, ENTRY_KEEP_BYTES);
     return handled;
@@ -179,22 +179,22 @@ static void tell_untrimmed(struct request *request, struct span stream, bool is_
     *told = true;
 }
 
-/* HANDLED_LATER: nothing is wrong with it. index: of the event in its command. */
+/* HANDLED_PASSED: nothing is wrong with it. index: of the event in its command. */
 static enum handled add_event(struct request *request, const struct append_args *event,
                               uint32_t index, struct buf *error)
 {
     struct services *services = request->services;
     request->append.given_id |= has_id(event);
     enum handled handled = check_event(request, event, error);
-    if (handled == HANDLED_LATER && event->tags.len > 0)
+    if (handled == HANDLED_PASSED && event->tags.len > 0)
         handled = add_tags(request, event->tags, error);
     const bool is_schedule = (event->given & (OPTION_DELAY | OPTION_DUE)) != 0;
     services->extensions.len = 0;
     if (event->command.request_hash != 0)
         extensions_add_command(&services->extensions, &event->command);
-    if (handled == HANDLED_LATER && is_schedule)
+    if (handled == HANDLED_PASSED && is_schedule)
         handled = make_schedule(request, event, error);
-    if (handled != HANDLED_LATER)
+    if (handled != HANDLED_PASSED)
         return handled;
     uint64_t now_ms = services_wall_ms(services);
     rec_pack_new_event(
@@ -216,7 +216,7 @@ static enum handled add_event(struct request *request, const struct append_args 
     request->append.event_count++;
     request->append.given_key |= event->key_in_name || (event->given & OPTION_PARTITION_KEY) != 0;
     return request->bytes.len <= services->config->append.max_transaction_bytes
-               ? HANDLED_LATER
+               ? HANDLED_PASSED
                : policy_refuse_events(request, error);
 }
 
@@ -228,7 +228,7 @@ static enum handled add_tags(struct request *request, struct span tags, struct b
         return HANDLED_FAILED;
     request->append.tag_count += count;
     if (request->append.tag_count <= TRANSACTION_TAGS_MAX)
-        return HANDLED_LATER;
+        return HANDLED_PASSED;
     buf_printf(error, "the transaction's events have more than %u tags: split it",
                TRANSACTION_TAGS_MAX);
     return HANDLED_TOO_BIG;
@@ -244,10 +244,10 @@ static enum handled make_schedule(struct request *request, const struct append_a
     if ((event->given & OPTION_DELAY) != 0)
         schedule.due_ms += now_ms + (event->due_ms > 0);
     else if (event->due_ms > now_ms + SCHEDULE_AHEAD_MS_MAX &&
-             policy_refuse_due(request, event->due_ms, error) != HANDLED_LATER)
+             policy_refuse_due(request, event->due_ms, error) != HANDLED_PASSED)
         return HANDLED_FAILED;
     extensions_add_schedule(&services->extensions, &schedule);
-    return HANDLED_LATER;
+    return HANDLED_PASSED;
 }
 
 static enum handled check_event(struct request *request, const struct append_args *event,
@@ -280,7 +280,7 @@ static enum handled check_event(struct request *request, const struct append_arg
     }
     uint64_t bytes = event->metadata.len + event->payload.len + event->tags.len;
     return bytes <= request->services->config->append.max_event_bytes
-               ? HANDLED_LATER
+               ? HANDLED_PASSED
                : policy_refuse_event(request, event, bytes, error);
 }
 
@@ -288,7 +288,7 @@ static enum handled check_expectation(struct request *request, const struct appe
                                       struct buf *error)
 {
     if (!request->services->config->append.strict_versioning)
-        return HANDLED_LATER;
+        return HANDLED_PASSED;
     request->append.given_id |= has_id(event);
     return policy_check_expectation(request, event, error);
 }
@@ -317,7 +317,7 @@ enum handled append_check(struct request *request)
     if (request->append.given_id && request->append.event_count > 1 &&
         !ids_differ(request, &services->error))
         return HANDLED_FAILED;
-    return HANDLED_LATER;
+    return HANDLED_PASSED;
 }
 
 bool append_has_room(struct services *services, uint32_t partition)

@@ -13,10 +13,10 @@ static inline uint64_t append_writer(const struct request *request)
 {
     return request->append.writer != 0 ? request->append.writer : request->replies->client->id;
 }
-/* Checks an event, and packs it into the request. HANDLED_LATER: nothing is wrong with it. */
+/* Checks an event, and packs it into the request. HANDLED_PASSED: nothing is wrong with it. */
 enum handled append_add(struct request *request, const struct append_args *event,
                         struct buf *error);
-/* HANDLED_LATER: they can be sent. HANDLED_STALL: there is no room, try again later.
+/* HANDLED_PASSED: they can be sent. HANDLED_STALL: there is no room, try again later.
  * HANDLED_FAILED: the error's text is in services->error. */
 enum handled append_check(struct request *request);
 /* False: an append to this partition must stall its client. */

@@ -29,7 +29,7 @@ enum handled chain_take(struct request *request, const struct chain_link *link, 
         client->chain->id = link->chain;
     }
     request->append.is_link = link->number == client->chain->links;
-    return request->append.is_link ? HANDLED_LATER : command_refuse(request, "SKIPPED", skipped);
+    return request->append.is_link ? HANDLED_PASSED : command_refuse(request, "SKIPPED", skipped);
 }
 
 struct span chain_send(struct request *request, uint32_t bucket)

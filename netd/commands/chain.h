@@ -9,7 +9,7 @@
 
 #include "netd/commands/command.h"
 
-/* Makes the request this link of its connection's chain. HANDLED_LATER: it is the next one. */
+/* Makes the request this link of its connection's chain. HANDLED_PASSED: it is the next one. */
 enum handled chain_take(struct request *request, const struct chain_link *link, struct buf *error);
 /* Counts the link as sent to this bucket, and returns its guard, which lies in the request. */
 struct span chain_send(struct request *request, uint32_t bucket);

@@ -133,9 +133,7 @@ static bool run(struct request *request, const struct resp_arg *arguments, uint3
         queued ? queue(request, arguments, args) : command_handle(command, request, &args);
     if (doubts.found != DOUBT_NONE && handled != HANDLED_FAILED)
         doubts_tell(&doubts, command->name, services->clients->log, &services->told_of_doubts);
-    /* A deletion has sent its appends itself. */
-    if (handled == HANDLED_LATER && !queued && command->class == CLASS_APPEND &&
-        !request->writing && (handled = append_check(request)) == HANDLED_LATER) {
+    if (handled == HANDLED_PASSED && (handled = append_check(request)) == HANDLED_PASSED) {
         if (watches_count(&request->replies->client->transaction.watches) > 0)
             mistakes_in_lone_append(request);
         append_send(request, &(const struct append_demands){0}, NULL);
@@ -144,6 +142,7 @@ static bool run(struct request *request, const struct resp_arg *arguments, uint3
     case HANDLED_DONE:
         request_done(request);
         break;
+    case HANDLED_PASSED: /* the append was sent above */
     case HANDLED_LATER:
         break;
     case HANDLED_FAILED:
@@ -181,13 +180,13 @@ static enum handled queue(struct request *request, const struct resp_arg *argume
     }
     if (command->class == CLASS_APPEND || (command->flags & COMMAND_CONDITION) != 0) {
         enum handled handled = command_handle(command, request, &args);
-        if (handled != HANDLED_LATER)
+        if (handled != HANDLED_PASSED)
             return handled;
     }
     if (!refused)
         transaction_add(transaction, command, arguments, count);
     transaction->has_ids |= request->append.given_id;
-    if (policy_check_queued(request, transaction, args.error) != HANDLED_LATER)
+    if (policy_check_queued(request, transaction, args.error) != HANDLED_PASSED)
         return HANDLED_TOO_BIG;
     transaction->refused = refused;
     resp_simple_str(request_out(request), "QUEUED");

@@ -12,7 +12,9 @@
 
 enum handled {
     HANDLED_DONE,    /* the reply is written (request_done is the caller's) */
-    HANDLED_LATER,   /* an answer is awaited; appends: their events are prepared */
+    HANDLED_LATER,   /* an answer is awaited, and the reply comes then */
+    HANDLED_PASSED,  /* a check or a step has passed, and its caller goes on. From the handler of an
+                        append or a condition: it is prepared, but not sent */
     HANDLED_FAILED,  /* the error's text is in args->error; its code is INVALIDARG, or ERR for
                         Redis's own commands */
     HANDLED_TOO_BIG, /* the same with MAXSIZE */

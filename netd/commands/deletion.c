@@ -181,7 +181,7 @@ static struct args take_keys(struct args *args, uint32_t count)
 static enum handled start(struct request *request, const struct deletion *deletion)
 {
     const enum handled handled = check_keys(request, deletion);
-    if (handled != HANDLED_LATER)
+    if (handled != HANDLED_PASSED)
         return handled;
     const struct rec_deletion_ask *ask = &deletion->ask;
     if (ask->kind == DELETION_EVENTS && ask->versions.len == 0 && ask->flags == 0) {
@@ -228,7 +228,7 @@ static enum handled check_keys(struct request *request, const struct deletion *d
         has_room &= append_has_room(services, key.partition);
     }
     if (has_room)
-        return HANDLED_LATER;
+        return HANDLED_PASSED;
     clients_stall(services->clients, request->replies->client);
     return HANDLED_STALL;
 }

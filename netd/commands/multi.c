@@ -81,7 +81,7 @@ enum handled cmd_exec(struct request *request, struct args *args)
         return HANDLED_STALL;
     }
     *transaction = (struct transaction){0};
-    if (handled != HANDLED_LATER) {
+    if (handled != HANDLED_PASSED) {
         transaction_keep_watches(transaction, &exec->transaction);
         release(exec);
         return handled;

@@ -5,7 +5,7 @@
  * *defers* its refusal. The request then asks its bucket for the first reply, and stores nothing.
  * The client gets the refusal if there is none.
  *
- * Each check returns HANDLED_LATER if the request goes on, also with a deferred refusal. It needs
+ * Each check returns HANDLED_PASSED if the request goes on, also with a deferred refusal. It needs
  * request->append.given_id to be set for the event in question. */
 #pragma once
 

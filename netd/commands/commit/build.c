@@ -3,9 +3,7 @@
  *
  * Each event's id follows from the REQUEST id, so a repeated request is stored once. With COMMAND,
  * the first event in the scope's partition key gets an id that follows from the command instead, so
- * that no other request can commit the same command.
- *
- * In this file, HANDLED_LATER means that a step has succeeded and the commit goes on. */
+ * that no other request can commit the same command. */
 #include <stdlib.h>
 #include <xxhash.h>
 
@@ -59,16 +57,16 @@ enum handled commit_build(struct commit *commit, struct args *args)
     if (build.parser.command_id.len > 0)
         take_command(&build);
     const struct args clauses = *args;
-    enum handled handled = HANDLED_LATER;
-    while (args->left > 0 && handled == HANDLED_LATER)
+    enum handled handled = HANDLED_PASSED;
+    while (args->left > 0 && handled == HANDLED_PASSED)
         handled = add_clause(&build);
     buf_release(&build.parser.filter);
-    if (handled == HANDLED_LATER &&
+    if (handled == HANDLED_PASSED &&
         (!is_complete(&build) || (build.has_conditions && !add_conditions(&build, clauses))))
         return HANDLED_FAILED;
-    if (handled == HANDLED_LATER)
+    if (handled == HANDLED_PASSED)
         handled = admit(commit);
-    return handled == HANDLED_LATER ? take_turn(&build) : handled;
+    return handled == HANDLED_PASSED ? take_turn(&build) : handled;
 }
 
 void commit_release_keys(struct commit *commit)
@@ -121,7 +119,7 @@ static enum handled add_clause(struct build *build)
         clause.guard.label = label;
         exec_add_guard(&commit->exec, &clause.key.partition_key, &clause.guard);
     }
-    return HANDLED_LATER;
+    return HANDLED_PASSED;
 }
 
 static enum handled add_event(struct build *build, struct append_args *event)
@@ -150,7 +148,7 @@ static enum handled add_event(struct build *build, struct append_args *event)
     const enum handled handled = append_add(exec->request, event, build->args->error);
     exec_append_end(exec);
     event->other_id = (struct span){0};
-    if (handled != HANDLED_LATER)
+    if (handled != HANDLED_PASSED)
         commit_name_clause(build->args->error, CLAUSE_EVENT, number);
     else if (!had_deferred && policy_has_deferred(exec->request))
         commit_name_clause(&exec->request->note, CLAUSE_EVENT, number);
@@ -216,11 +214,11 @@ static enum handled admit(struct commit *commit)
 {
     struct exec *exec = &commit->exec;
     struct request *request = exec->request;
-    const enum handled handled = exec->append_count > 0 ? append_check(request) : HANDLED_LATER;
-    if (handled != HANDLED_LATER)
+    const enum handled handled = exec->append_count > 0 ? append_check(request) : HANDLED_PASSED;
+    if (handled != HANDLED_PASSED)
         return handled;
     group_acks_pack(&exec->acks);
-    return exec_member_count(exec) > 0 ? exec_appends_plan(exec) : HANDLED_LATER;
+    return exec_member_count(exec) > 0 ? exec_appends_plan(exec) : HANDLED_PASSED;
 }
 
 /* Returns HANDLED_STALL if an earlier write of the connection must end first, which then wakes the
@@ -247,7 +245,7 @@ static enum handled take_turn(const struct build *build)
             return HANDLED_STALL;
     }
     if (!has_steps && (earlier == 0 || !follows_only_commits))
-        return HANDLED_LATER;
+        return HANDLED_PASSED;
     request_mark_steps(request);
     /* The commit gets a writer id of its own. A bucket's wait queue keeps each writer's requests in
      * order, which could make one transaction wait for another that waits for its keys. And where
@@ -257,14 +255,14 @@ static enum handled take_turn(const struct build *build)
                    : name_hash_id(append_writer(request), &request->append.partition_key)) |
         1;
     if (!may_take_two_phases)
-        return HANDLED_LATER;
+        return HANDLED_PASSED;
     if (replies->commit_keys.count == 0)
         replies->commit_keys.seed = request->append.writer;
     (void)buf_extend(&commit->keys, key_count(exec) * sizeof(struct hash_entry));
     for (size_t i = 0; i < key_count(exec); i++)
         hash_index_add(&replies->commit_keys, BUF_ITEMS(struct hash_entry, &commit->keys) + i,
                        key_hash(exec, i));
-    return HANDLED_LATER;
+    return HANDLED_PASSED;
 }
 
 /* Counts the partition keys that the commit writes or guards. A commit that fits into one log entry

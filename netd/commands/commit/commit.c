@@ -51,7 +51,7 @@ enum handled cmd_ecommit(struct request *request, struct args *args)
     exec->go_on = on_appended;
     exec->on_failure = on_refused;
     const enum handled handled = commit_build(commit, args);
-    if (handled != HANDLED_LATER) {
+    if (handled != HANDLED_PASSED) {
         release(request);
         return handled;
     }

@@ -42,7 +42,7 @@ struct commit {
 };
 
 /* --- build.c --- */
-/* Returns HANDLED_LATER if the commit must be sent now. */
+/* Returns HANDLED_PASSED if the commit must be sent now. */
 enum handled commit_build(struct commit *commit, struct args *args);
 
 /* Lets the commits go on that wait for its keys. */

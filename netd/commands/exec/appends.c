@@ -42,26 +42,26 @@ static uint32_t partition_of_key(const struct exec *exec, const struct uuid *key
 enum handled exec_appends_prepare(struct exec *exec, struct buf *error)
 {
     struct request *request = exec->request;
-    enum handled handled = HANDLED_LATER;
+    enum handled handled = HANDLED_PASSED;
     exec->appends = calloc(exec->transaction.count + 1, sizeof *exec->appends);
     ASSERT(exec->appends != NULL);
     exec->on_failure = fail;
     watch_add_guards(exec);
     for (const struct queued *queued = exec->transaction.first;
-         queued != NULL && handled == HANDLED_LATER; queued = queued->next) {
+         queued != NULL && handled == HANDLED_PASSED; queued = queued->next) {
         if (queued->command->class == CLASS_APPEND)
             handled = prepare_append(exec, queued, error);
     }
-    if (handled == HANDLED_LATER)
+    if (handled == HANDLED_PASSED)
         handled = policy_check_queued(request, &exec->transaction, error);
-    if (handled == HANDLED_LATER)
+    if (handled == HANDLED_PASSED)
         handled = exec_conditions_prepare(exec, error);
-    if (handled != HANDLED_LATER || exec->append_count == 0)
+    if (handled != HANDLED_PASSED || exec->append_count == 0)
         return handled;
     handled = append_check(request);
-    if (handled == HANDLED_LATER)
+    if (handled == HANDLED_PASSED)
         handled = prepare_acks(exec, error);
-    return handled == HANDLED_LATER ? exec_appends_plan(exec) : handled;
+    return handled == HANDLED_PASSED ? exec_appends_plan(exec) : handled;
 }
 
 /* The command's exec_append keeps the flags of the earlier commands until exec_append_end. */
@@ -103,7 +103,7 @@ enum handled exec_appends_plan(struct exec *exec)
     if (exec->append_count == 0 || !exec_has_one_key(exec) ||
         !group_acks_are_in(&exec->acks, exec->request->append.partition))
         return admit_keys(exec);
-    return HANDLED_LATER;
+    return HANDLED_PASSED;
 }
 
 static enum handled prepare_append(struct exec *exec, const struct queued *queued,
@@ -123,11 +123,11 @@ static enum handled prepare_acks(struct exec *exec, struct buf *error)
             continue;
         struct args args = {.at = queued->args + 1, .left = queued->count - 1, .error = error};
         enum handled handled = group_acks_add(&exec->acks, exec->request->services, &args);
-        if (handled != HANDLED_LATER)
+        if (handled != HANDLED_PASSED)
             return handled;
     }
     group_acks_pack(&exec->acks);
-    return HANDLED_LATER;
+    return HANDLED_PASSED;
 }
 
 /* Checks that the transaction may take two phases, as append_check does for one entry. */
@@ -151,7 +151,7 @@ static enum handled admit_keys(struct exec *exec)
     for (uint32_t i = 0; has_room && i < key_count(exec); i++)
         has_room = append_has_room(services, partition_of_key(exec, &keys[i].partition_key));
     if (has_room)
-        return HANDLED_LATER;
+        return HANDLED_PASSED;
     clients_stall(services->clients, request->replies->client);
     return HANDLED_STALL;
 }
@@ -195,7 +195,7 @@ static void fall_back(struct request *request)
     struct exec *exec = request->exec;
     buf_clear(&request->services->error, 4096);
     const enum handled handled = admit_keys(exec);
-    if (handled == HANDLED_LATER)
+    if (handled == HANDLED_PASSED)
         submit(exec);
     else if (handled == HANDLED_STALL)
         request->resume = fall_back;

@@ -29,7 +29,7 @@ enum handled cmd_eunless(struct request *request, struct args *args)
     const bool parsed = args_eunless(args, request->services->config->partition.count,
                                      &(struct query_size){0}, &eunless);
     buf_release(&eunless.query.filter);
-    return parsed ? HANDLED_LATER : HANDLED_FAILED;
+    return parsed ? HANDLED_PASSED : HANDLED_FAILED;
 }
 
 enum handled exec_conditions_prepare(struct exec *exec, struct buf *error)
@@ -50,7 +50,7 @@ enum handled exec_conditions_prepare(struct exec *exec, struct buf *error)
             return HANDLED_DONE;
         }
     }
-    return HANDLED_LATER;
+    return HANDLED_PASSED;
 }
 
 /* A cluster's next read sees what the leader saw, so that a retry finds the matching event. */

@@ -85,7 +85,7 @@ void watch_add_guards(struct exec *exec);
 bool watch_lacks_a_stream(const struct exec *exec);
 
 /* --- appends.c --- */
-/* Packs the events of all appends into EXEC's own request. HANDLED_LATER: they can be sent. */
+/* Packs the events of all appends into EXEC's own request. HANDLED_PASSED: they can be sent. */
 enum handled exec_appends_prepare(struct exec *exec, struct buf *error);
 /* The next three are its steps. Between the first two, one append packs its events into the
  * request. */

@@ -49,7 +49,7 @@ enum handled group_acks_add(struct group_acks *acks, const struct services *serv
             return HANDLED_FAILED;
         BUF_PUSH(struct ack_id, &acks->ids, id);
     }
-    return HANDLED_LATER;
+    return HANDLED_PASSED;
 }
 
 void group_acks_add_ticket(struct group_acks *acks, const struct key *key, struct span group,

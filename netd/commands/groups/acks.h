@@ -12,7 +12,7 @@ struct group_acks {
     size_t answered;     /* commands whose replies were taken */
 };
 
-/* Takes the arguments of an XACK, which must outlive `acks`. HANDLED_LATER: they are right. */
+/* Takes the arguments of an XACK, which must outlive `acks`. HANDLED_PASSED: they are right. */
 enum handled group_acks_add(struct group_acks *acks, const struct services *services,
                             struct args *args);
 /* The same for an ACK of ECOMMIT. */

@@ -125,8 +125,8 @@ static enum handled start(struct group_work *work, struct args *args)
         !args_consumer(&xread.names, &work->req.consumer) || !take_sources(work, args))
         return HANDLED_FAILED;
     reading->flags |= xread.claims ? GROUP_TAKE_IDLE : 0;
-    const enum handled handled = xread.form.count > 0 ? take_fields(work, &xread) : HANDLED_LATER;
-    if (handled != HANDLED_LATER)
+    const enum handled handled = xread.form.count > 0 ? take_fields(work, &xread) : HANDLED_PASSED;
+    if (handled != HANDLED_PASSED)
         return handled;
     reading->idle_ms = (uint64_t)xread.idle_ms;
     request->expires_ms = block_until(services, (uint64_t)xread.block_ms);
@@ -176,7 +176,7 @@ static enum handled take_fields(struct group_work *work, const struct xread_args
     reading->form = xread->form;
     reading->form.proto = (uint8_t)work->request->proto;
     reading->flags |= GROUP_COUNTS;
-    return HANDLED_LATER;
+    return HANDLED_PASSED;
 }
 
 /* --- a pass --- */
