@@ -1,5 +1,18 @@
-/* The calls of one bucket: sends them, takes their answers, and sends them again where a replica
- * refused them or can't answer any more. */
+/* Sends the calls of one bucket to its replicas (*targets*), and takes their answers.
+ *
+ * 1. A call that is sent gets a slot, which its req_id names. An answer counts only if it comes
+ *    from that slot's target, so a late one to an earlier try is dropped.
+ * 2. Appends go to the leader in *frames*, one at a time. Reads go one by one, the urgent ones
+ *    first, as far as their credit (credit.h) and the limits on calls in flight allow.
+ * 3. A call that waits for a held key gives up its place in the frame, or its credit, because only
+ *    further calls can end that wait.
+ * 4. A refusal that may pass lets its target rest, and the call is sent again until its deadline.
+ *    If a target is lost, all its calls are taken back, and sent again too.
+ * 5. Appends that are sent again go first in the next frame, and are numbered in a new *epoch*. So
+ *    they keep their order, even if a delayed copy of the earlier frame still arrives.
+ *
+ * A call whose try got no clear answer may be stored. From then on no error says that nothing was
+ * stored: it becomes "outcome unknown", except for a commit whose owner finds that out itself. */
 #include "netd/routing/internal.h"
 
 #include <stdio.h>

@@ -1,4 +1,16 @@
-/* Copies a bucket's segments. */
+/* Copies a bucket's log into a backup, up to its *point* (copy.h):
+ *
+ * 1. It reads segments/newest, and then lists the segments. Those that begin behind the point are
+ *    left out, and so are the files of another log.
+ * 2. Each sealed segment is linked from the last backup if it is unchanged, and otherwise copied.
+ * 3. The last segment is written anew up to the point, and sealed. Without a committed point, all
+ *    that is intact in it is kept.
+ * 4. If segments are corrupt, it adds what a restore can't derive from them: their indexes, the
+ *    next snapshot of the groups, and the sorted runs that may have their events.
+ *
+ * A copy never passes for more than it is. Where another replica can repair the log, corruption or
+ * a lost end fails the backup, and elsewhere the backup records it. A split's switch gives the same
+ * paths to other logs, so it fails the copy too. */
 #include "supervisor/backup/copy.h"
 
 #include <errno.h>

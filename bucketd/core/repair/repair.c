@@ -1,4 +1,17 @@
-/* Repairs damaged segments: decides which step comes next. build.c does the steps. */
+/* Decides the next step of a segment's repair (repair.h). Jobs of build.c carry the steps out.
+ *
+ * 1. A scan finds the stretches of the segment's own entries that are intact, and where the segment
+ *    begins and ends. If all is intact, the repair is over.
+ * 2. A new file is begun, and grows from the first entry on. An intact stretch is copied, and what
+ *    lies between two of them is fetched from one replica after another.
+ * 3. If the entries don't fit together, or don't lead to the known end, step 2 begins again with
+ *    fewer of the segment's own entries, and finally with none.
+ * 4. The complete file is synced, and replaces the old one. For the newest segment the process then
+ *    ends, and the next start recovers the log.
+ *
+ * An entry enters the new file only if it follows the one before by the hash chain. The old file
+ * stays as it is until step 4, so a repair that fails or is killed loses nothing, and is repeated.
+ * One job or one request is under way at a time. */
 #include "bucketd/core/repair/repair.h"
 
 #include <inttypes.h>
