@@ -8,11 +8,13 @@ The adapter stores a tenant's DCB events in one stream, `recorder.stream`. An ev
 and its entry's id is VERSION-1. `store.admin` runs a command with all permissions. School (school.py) is the
 application, whose Join adds a student to a course unless its PLACES are taken."""
 
+import json
 import os
 import random
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from hashlib import sha256
 
 import pytest
 from bank import Account, Bank
@@ -93,23 +95,39 @@ def test_reads_and_conditions_equal_those_of_the_memory_store(steps):
 
 
 def test_a_condition_needs_no_lookup_after_a_read(proxy):
-    """A command needs only its read (ESCAN and EQUERY), and one transaction with the condition (EUNLESS) and the
-    append."""
+    """A command needs only its read (ESCAN and EQUERY), and one commit with the condition and the events."""
     school = School()
     school.do(Join("ann", "maths"))
     proxy.commands.clear()
     school.do(Join("bob", "maths"))
-    assert proxy.commands == ["ESCAN", "EQUERY", "MULTI", "EUNLESS", "XADD", "EXEC"]
+    assert proxy.commands == ["ESCAN", "EQUERY", "ECOMMIT"]
 
 
 def test_an_append_whose_reply_is_lost_is_stored_once(dcb_env, proxy):
     """At the retry, the append's own events match its condition, and so does another writer's."""
     recorder, other = School().recorder, School(dcb_env).recorder
-    proxy.lose_reply_to = "EXEC"
+    proxy.lose_reply_to = "ECOMMIT"
     proxy.before_break = lambda: other.append([tagged("name:ann")])
     assert recorder.append([tagged("name:ann")] * 2, DCBAppendCondition(having("name:ann"))) == 2
-    assert proxy.commands.count("EXEC") == 2
+    assert proxy.commands.count("ECOMMIT") == 2
     assert positions(recorder.read()) == [1, 2, 3]
+
+
+def test_events_that_xadd_has_stored_read_the_same_and_stop_a_retry(store):
+    """The XADDs are those of the adapter's version 0.3.0. An application that has lost their reply, and repeats its
+    append after an upgrade, must meet its own condition."""
+    recorder, hashed = School().recorder, "%#" + sha256(b"").hexdigest()
+    events = [tagged("name:ann", "a,b"), DCBEvent("Empty", b""), tagged("")]
+    stored = [("Noted", "payload", "data", "tags", "name:ann,a%2Cb"), ("Empty", "payload", "", "tags", ""),
+              ("Noted", "payload", "data", "tags", hashed, "metadata", json.dumps({hashed: ""}))]
+    for number, fields in enumerate(stored):
+        store.admin("XADD", recorder.stream, "IDMP", "token", number, "*", "event_name", *fields)
+    assert [each.event for each in recorder.read()] == events
+    with pytest.raises(IntegrityError):
+        recorder.append(events, DCBAppendCondition(having("name:ann")))
+    assert recorder.append(events, DCBAppendCondition(having("name:ann"), 3)) == 6
+    rows = store.admin("ESCAN", recorder.stream, "-", "+", "FIELDS", 4, "event_name", "payload", "tags", "metadata")
+    assert rows["events"][:3] == rows["events"][3:]
 
 
 def test_any_string_is_a_tag_and_a_type():

@@ -148,13 +148,15 @@ def test_a_deleted_aggregate_is_gone_and_its_id_is_free(store, deposits):
     assert bank.repository.get(account.id) == account
 
 
-def test_a_save_begins_several_streams_that_were_emptied(store):
+def test_a_save_begins_several_streams_that_were_emptied(store, proxy):
     recorder = Bank().recorder
     recorder.insert_events([*stored("a", 1), *stored("b", 1, 2, 3)])
     store.admin("DEL", recorder.datastore.stream("aggregate", "a"))
     store.admin("XTRIM", recorder.datastore.stream("aggregate", "b"), "MAXLEN", 0)
     again = [event for name in "abc" for event in stored(name, 1, 2, 3)]
+    proxy.commands.clear()
     recorder.insert_events(again)
+    assert proxy.commands.count("EMAPPEND") == 1
     assert [versions(recorder.select_events(name)) for name in "abc"] == [[1, 2, 3]] * 3
     with pytest.raises(IntegrityError):
         recorder.insert_events(again)
@@ -282,10 +284,10 @@ def test_the_user_is_kept_to_its_applications():
         Other().recorder.select_notifications(None, 1)
 
 
-def test_an_older_server_is_named(proxy):
-    """The proxy makes the server seem to lack ECONSISTENCY, which came with version 0.3."""
+def test_another_kind_of_server_is_named(proxy):
+    """The proxy makes the server seem to lack ECONSISTENCY, as Redis does."""
     proxy.renamed["ECONSISTENCY"] = "EUNKNOWN"
-    with pytest.raises(NotSupportedError, match="must run SierraDB 0.3 or newer"):
+    with pytest.raises(NotSupportedError, match="is not SierraDB 0.7 or newer"):
         Bank()
 
 

@@ -59,21 +59,13 @@ class Datastore:
             self.client.run(erasing.erase_page(self.client._session, stream, None))
 
     def is_erased(self, stream: str) -> bool:
-        """Tells whether an erasure has left the stream empty. Servers before 0.5 can't tell."""
-        with self.errors():
-            try:
-                state = as_map(self.client.execute(["ESCAN", stream, "+", "-", "STATE", "COUNT", 0])[0])
-            except RefusedError as error:
-                if error.code not in ("INVALIDARG", "UPGRADE"):
-                    raise
-                return False
+        """Tells whether an erasure has left the stream empty."""
+        state = as_map(self.execute(["ESCAN", stream, "+", "-", "STATE", "COUNT", 0])[0])
         return bool(state[b"start"] == b"deleted" and state[b"last"] is None)
 
     @contextmanager
     def errors(self) -> Iterator[None]:
-        """Turns the errors of SierraDB's client into those of the eventsourcing library.
-
-        A conflict is a failed expected version, and keeps the server's code and text, which a caller may parse."""
+        """Turns the errors of SierraDB's client into those of the eventsourcing library."""
         try:
             yield
         except ConflictError as error:
@@ -115,6 +107,5 @@ def translate(error: RefusedError) -> persistence.PersistenceError:
     if error.code == "PROTOCOL":
         return persistence.InterfaceError(f"{error.address} is not SierraDB's port for clients. Correct SIERRADB_URL")
     if error.text.startswith("unknown command"):
-        advice = "must run SierraDB 0.3 or newer"
-        return persistence.NotSupportedError(f"{error.address} {advice}. It replied: {error.text}")
+        return persistence.NotSupportedError(f"{error.address} is not SierraDB 0.7 or newer. It replied: {error.text}")
     return (persistence.DataError if error.code in ("MAXSIZE", "INVALIDARG") else persistence.DatabaseError)(str(error))

@@ -12,7 +12,6 @@ has the type ERASED and no metadata. EMAPPEND is atomic, and `datastore.execute`
 version is wrong. A partition sequence counts the events of all streams in the application's partition."""
 
 import json
-import re
 from collections.abc import Iterator, Sequence
 from itertools import islice, takewhile
 from typing import Any, NamedTuple
@@ -23,8 +22,6 @@ from eventsourcing.persistence import DataError, IntegrityError
 from ._sierradb.effects import Command
 from ._sierradb.nodes import as_map
 from .datastore import ERASED, PAGE_EVENTS, Datastore
-
-WRONG_VERSION = re.compile(r"current stream version is (\d+) but expected \d+ for .*? and stream id (.*)")
 
 
 class NewEvent(NamedTuple):
@@ -44,10 +41,13 @@ class Event(NamedTuple):
 
 
 class End(NamedTuple):
-    """A stream's last version, and the number of its last event that isn't erased. None means there is none."""
+    """A stream's last version, and the number of its last event that isn't erased. None means there is none.
+
+    A stream that a deletion has emptied goes on with its `next_version`."""
 
     version: int | None
     number: int | None
+    next_version: int
 
 
 def parse(stream: str, version: int, name: bytes, metadata: bytes, payload: bytes = b"") -> Event:
@@ -61,58 +61,39 @@ def parse(stream: str, version: int, name: bytes, metadata: bytes, payload: byte
 def find_ends(datastore: Datastore, streams: Sequence[str]) -> dict[str, End]:
     """Reads the end of each stream. That takes one round trip, unless a stream ends with an erased event."""
     fields: Command = ["FIELDS", 3, "stream_version", "event_name", "metadata"]
-    replies = datastore.execute(*(["ESCAN", stream, "+", "-", "COUNT", 1, *fields] for stream in streams))
-    ends = dict.fromkeys(streams, End(None, None))
-    for stream, reply in zip(streams, replies, strict=True):
-        for version, name, metadata in as_map(reply)[b"events"]:
+    replies = datastore.execute(*(["ESCAN", stream, "+", "-", "STATE", "COUNT", 1, *fields] for stream in streams))
+    ends = {}
+    for stream, page in zip(streams, map(as_map, replies), strict=True):
+        ends[stream] = End(None, None, page[b"first"])
+        for version, name, metadata in page[b"events"]:
             if name == ERASED:
                 last = next(Reader(datastore, stream).backwards(version, count=1), None)
             else:
                 last = parse(stream, version, name, metadata)
-            ends[stream] = End(version, last.number if last else None)
+            ends[stream] = End(version, last.number if last else None, version + 1)
     return ends
 
 
 def append(datastore: Datastore, events: Sequence[NewEvent]) -> range:
-    """Stores all events or none, and returns their partition sequences.
+    """Stores all events or none by one EMAPPEND, and returns their partition sequences.
 
     Raises IntegrityError unless each event's number is higher than all before it in its stream.
     """
     if not events:
         return range(0)
     ends = find_ends(datastore, list({event.stream for event in events}))
-    firsts: dict[str, int] = {}
-    while True:
-        try:
-            return send(datastore, events, dict(ends), firsts)
-        except IntegrityError as error:
-            # A stream that DEL has emptied continues its old versions, and these reads don't show from where. The
-            # expected version of its second new event is then wrong, and the refusal names the right one.
-            refusal = WRONG_VERSION.search(str(error))
-            if refusal is None or refusal[2] not in ends or ends[refusal[2]].version is not None:
-                raise
-            if int(refusal[1]) <= firsts.get(refusal[2], 0):
-                raise
-            firsts[refusal[2]] = int(refusal[1])
-
-
-def send(datastore: Datastore, events: Sequence[NewEvent], ends: dict[str, End], firsts: dict[str, int]) -> range:
-    """Sends the events as one EMAPPEND that expects these ends, and returns their partition sequences.
-
-    `firsts` has the version that the first event of an empty stream gets, if that isn't 0.
-    """
     # The idempotency key is random. One made of stream and number would make the server drop a new aggregate with a
     # deleted one's id.
     token = uuid4().hex
     command: list[str | bytes | int] = ["EMAPPEND", datastore.partition_key]
     for index, event in enumerate(events):
-        version, number = ends[event.stream]
+        version, number, next_version = ends[event.stream]
         if number is not None and event.number <= number:
             raise IntegrityError(f"{event.stream} is already at {number}, so {event.number} can't be recorded")
         metadata = {"number": event.number, "text_id": True} if event.text_id else {"number": event.number}
         command += [event.stream, event.name, "PAYLOAD", event.payload, "METADATA", json.dumps(metadata)]
         command += ["EXPECTED_VERSION", "empty" if version is None else version, "IDEMPOTENCY_KEY", f"{token}-{index}"]
-        ends[event.stream] = End(firsts.get(event.stream, 0) if version is None else version + 1, event.number)
+        ends[event.stream] = End(next_version, event.number, next_version + 1)
     reply = as_map(datastore.execute(command)[0])
     return range(reply[b"first_partition_sequence"], reply[b"last_partition_sequence"] + 1)
 

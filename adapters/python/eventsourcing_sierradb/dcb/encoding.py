@@ -23,14 +23,14 @@ HASH_PREFIX = "%#"
 
 
 def encode_event(event: DCBEvent) -> Command:
-    """Returns the event's fields for XADD."""
+    """Returns the event's type, payload and options for ECOMMIT."""
     if len(event.tags) > EVENT_TAGS_MAX:
         raise DataError(f"An event of type {event.type} has {len(event.tags)} tags. The limit is {EVENT_TAGS_MAX}")
     originals = [event.type, *event.tags]
     names = [encode(text) for text in originals]
-    fields: list[str | bytes] = ["event_name", names[0], "payload", event.data, "tags", ",".join(names[1:])]
+    fields: list[str | bytes] = [names[0], event.data, *(["TAGS", ",".join(names[1:])] if event.tags else [])]
     hashed = {name: text for name, text in zip(names, originals, strict=True) if name.startswith(HASH_PREFIX)}
-    return [*fields, "metadata", json.dumps(hashed)] if hashed else fields
+    return [*fields, "METADATA", json.dumps(hashed)] if hashed else fields
 
 
 def decode_event(name: bytes, tags: bytes, metadata: bytes, payload: bytes) -> DCBEvent:
@@ -43,10 +43,10 @@ def decode_event(name: bytes, tags: bytes, metadata: bytes, payload: bytes) -> D
 
 
 def encode_query(query: DCBQuery | None) -> Command:
-    """Returns the query's items for EQUERY and EUNLESS. If one item matches every event, the query needs none.
+    """Returns the query's items for EQUERY and UNLESS. If one item matches every event, the query needs none.
 
-    EQUERY reads the matching events, and EUNLESS aborts a transaction if there is one. An event matches an item if it
-    has one of its types, where any are given, and all of its tags."""
+    EQUERY reads the matching events, and UNLESS refuses a commit if there is one. An event matches an item if it has
+    one of its types, where any are given, and all of its tags."""
     if query is None or any(not item.types and not item.tags for item in query.items):
         return []
     words: list[str | int] = []

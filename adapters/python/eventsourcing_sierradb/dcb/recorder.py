@@ -1,15 +1,15 @@
 """Implements the eventsourcing library's recorder for Dynamic Consistency Boundaries (DCB).
 
 All events of an application are in one stream. A read is a query by types and tags (EQUERY), and also returns a head:
-the position up to which it has seen every match. A conditional append is one transaction, which EUNLESS aborts if an
+the position up to which it has seen every match. A conditional append is one ECOMMIT, whose guard UNLESS fails if an
 event after the condition's position matches.
 
-The library counts positions from 1 without gaps, so its `position` is the stream's version plus 1. EQUERY and EUNLESS
+The library counts positions from 1 without gaps, so its `position` is the stream's version plus 1. EQUERY and UNLESS
 take SierraDB's own positions, which this module calls a `cursor`.
 
 ESCAN reads a stream by version. A row of either read begins with the version and the cursor. The hash tag names the
-partition key whose streams a query searches. `datastore.execute` repeats a pipeline after a lost reply, so each XADD
-has an idempotency key (IDMP)."""
+partition key whose streams a query searches. `datastore.execute` repeats a pipeline after a lost reply, so each
+commit has an idempotency key (REQUEST)."""
 
 from collections import deque
 from collections.abc import Sequence
@@ -70,20 +70,18 @@ class SierraDBDCBRecorder(SierraDBRecorder, DCBRecorder):
     def append(self, events: Sequence[DCBEvent], condition: DCBAppendCondition | None = None) -> int:
         if not events:
             raise ProgrammingError("An append needs at least one event")
-        commands: list[Command] = []
+        command: list[str | bytes | int] = ["ECOMMIT", "REQUEST", uuid4().hex]
         if condition is not None:
             after = self._cursor_of(condition.after or 0)
-            query = self._select(condition.fail_if_events_match)
-            commands.append(["EUNLESS", self.datastore.hash_tag, "AFTER", after, *query])
-        # Unlike EAPPEND, XADD needs no expected version where append.strict_versioning is set.
-        token = uuid4().hex
-        commands += [["XADD", self.stream, "IDMP", token, i, "*", *encode_event(e)] for i, e in enumerate(events)]
-        replies = self.datastore.execute(["MULTI"], *commands, ["EXEC"])[-1]
-        # EXEC returns null if EUNLESS has found a match. Otherwise XADD's reply is the id `VERSION-1`.
-        if replies is None:
-            raise IntegrityError(condition)
-        version, _ = replies[-1].split(b"-")
-        return int(version) + 1
+            guard: Command = [self.datastore.hash_tag, "AFTER", after, *self._select(condition.fail_if_events_match)]
+            command += ["UNLESS", len(guard), *guard]
+        for event in events:
+            command += ["EVENT", self.stream, *encode_event(event)]
+        try:
+            [reply] = self.datastore.execute(command)
+        except IntegrityError as error:
+            raise IntegrityError(condition) from error
+        return int(as_map(reply)[b"versions"][-1]) + 1
 
     def erase(self, query: DCBQuery) -> int:
         """Erases the events that match, and returns their number. Each item needs a tag, so no mistake erases all."""
