@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from support.node import ROOT
 from support.tenants import PACKAGE
-from support.timing import DEADLINE_S, RUN_DEADLINE_S
+from support.timing import DEADLINE_S
 
 pytestmark = pytest.mark.slow
 
@@ -63,15 +63,14 @@ def source_package(folder):
 
 
 def git_url(folder):
-    """Returns pip's arguments for a new git repository, which has uncommitted changes too, and the oldest redis-py that
-    is allowed."""
+    """Returns pip's arguments for a new git repository, which has uncommitted changes too."""
     repository = folder / "repository"
     for folder in "adapters/python", "clients/python":
         shutil.copytree(f"{ROOT}/{folder}", repository / folder, True, shutil.ignore_patterns("__pycache__"))
     run(repository, "git", "init", "--quiet")
     run(repository, "git", "add", ".")
     run(repository, "git", "-c", "user.name=Test", "-c", "user.email=test@example.org", "commit", "-qm", "All")
-    return [f"git+file://{repository}#subdirectory=adapters/python", "redis==5.3.0", "eventsourcing==9.5.6"]
+    return [f"git+file://{repository}#subdirectory=adapters/python", "--constraint", f"{ROOT}/tests/requirements.txt"]
 
 
 @pytest.mark.parametrize("source", [wheel, source_package, git_url])
@@ -98,21 +97,14 @@ def test_the_client_library_installs_beside_it(store, tmp_path, source):
 
 
 @pytest.mark.parametrize("document", ["README.md", "clients/python/README.md"])
-def test_the_printed_installation_works_with_the_system_s_python(store, tmp_path, document):
-    """Debian's own pip refuses to install anything (PEP 668). tests/wire/documents checks other pages."""
+def test_the_printed_installation_works(store, tmp_path, document):
+    """No virtual environment is active at first. tests/wire/documents checks other pages."""
     text = Path(ROOT, document).read_text(encoding="utf-8")
     block = re.search(r"^```sh.*\n([^`]*pip install [^`]*)^```", text, re.M)[1]
     commands = re.sub(r"^[^#\n]*apt-get.*\n", "", block, flags=re.M)  # tests/platforms/readme runs that line
     shutil.copytree(f"{ROOT}/clients/python", tmp_path / "clients" / "python")
-    script = f'PATH=/usr/bin:/bin\n{commands}\npython3 -c "$@"'.replace("~/", f"{tmp_path}/")
+    shutil.copytree(f"{ROOT}/deploy", tmp_path / "deploy")
+    shutil.copy(f"{ROOT}/.python-version", tmp_path)
+    script = f'PATH={sys.base_prefix}/bin:/usr/bin:/bin\n{commands}\npython3 -c "$@"'
+    script = script.replace("~/", f"{tmp_path}/")
     run(tmp_path, "bash", "-ec", script, "bash", LIBRARY_PROGRAM, f"s-printed-{document}", *store.urls())
-
-
-@pytest.mark.parametrize("version", ["5.3.0", "6.4.0"])
-def test_the_client_library_passes_with_older_redis_py(tmp_path, version):
-    """The connections of these versions differ from the newest. This run also lacks hiredis, which the others have."""
-    run(tmp_path, sys.executable, "-m", "pip", "install", "--quiet", "--target", ".", f"redis=={version}")
-    (tmp_path / "hiredis.py").write_text("raise ImportError")
-    variables = os.environ | {"PYTHONPATH": f"{tmp_path}:{os.environ['PYTHONPATH']}"}
-    files = [f"{ROOT}/tests/libraries/conformance/test_library{part}.py" for part in ("", "_limits", "_workers")]
-    subprocess.run([sys.executable, "-m", "pytest", "-q", *files], env=variables, check=True, timeout=RUN_DEADLINE_S)

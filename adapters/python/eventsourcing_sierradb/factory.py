@@ -7,7 +7,7 @@ SIERRADB_URL has the nodes' URLs, separated by spaces. SIERRADB_PREFIX goes befo
 of each stream's name. SIERRADB_TIMEOUT is the number of seconds for which a request is retried."""
 
 import math
-from typing import Any, TypeVar
+from typing import Any
 
 from eventsourcing.persistence import InfrastructureFactory, InfrastructureFactoryError, Mapper
 from eventsourcing.utils import Environment, EnvType, resolve_topic
@@ -22,8 +22,6 @@ from .recorders import (
     SierraDBSnapshotRecorder,
     SierraDBTrackingRecorder,
 )
-
-TRecorder = TypeVar("TRecorder", bound=SierraDBRecorder)
 
 
 class SierraDBFactory(InfrastructureFactory[SierraDBTrackingRecorder]):
@@ -63,10 +61,10 @@ class SierraDBFactory(InfrastructureFactory[SierraDBTrackingRecorder]):
     def close(self) -> None:
         self.datastore.client.close()
 
-    def _construct(self, base: type[TRecorder], topic_key: str, chosen: type[TRecorder] | None = None) -> TRecorder:
+    def _construct[R: SierraDBRecorder](self, base: type[R], topic_key: str, chosen: type[R] | None = None) -> R:
         """Instantiates the chosen class, or else the one that the environment names, or else `base`."""
         topic = self.env.get(topic_key)
-        recorder_class: type[TRecorder] = chosen or (resolve_topic(topic) if topic else base)
+        recorder_class: type[R] = chosen or (resolve_topic(topic) if topic else base)
         if not issubclass(recorder_class, base):
             raise InfrastructureFactoryError(
                 f"{recorder_class.__name__} is not a {base.__name__}. If it belongs to another database, name its "

@@ -25,7 +25,7 @@ RENEWAL_S = 0.5
 class Node:
     """One IP address of a host. Until its first lookup, a host has one node, whose `ip` is empty."""
 
-    host: "Host"
+    host: Host
     ip: str = ""
     failed_at: float = -math.inf
     renewed_at: float = -math.inf  # no connection that was opened before this time is used again

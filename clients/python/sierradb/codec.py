@@ -15,7 +15,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from .discretion import summary_of
 from .errors import DecodingError, MisuseError
@@ -30,9 +30,7 @@ from .plain import from_plain, to_plain
 from .reading import logger
 from .unsealing import UnreadableError, Unsealer, reconciled, refuse_box, with_open_forms, with_personals
 
-E = TypeVar("E")
-S = TypeVar("S")
-Upcaster = Callable[[Any], Any]
+type Upcaster = Callable[[Any], Any]
 # The library itself appends events of these types. The server's own types begin with $.
 SYSTEM_TYPES = {"ScheduleCancelled", "CommandHandled"}
 WARNINGS_MAX = 1000
@@ -61,7 +59,7 @@ class Schema:
         return len(self.upcasters) + 1
 
 
-class Codec(Generic[E]):
+class Codec[E]:
     """An event's type is its class's name. `dump` and `load` replace the rules for dataclasses, as for pydantic.
 
     `encode` reads each event back, and raises TypeError if anything is lost. `reads_back=False` turns that off. An
@@ -182,7 +180,7 @@ class Codec(Generic[E]):
             self._warn_once(f"{renamings[0]}, so a default is read: if a field was renamed, add an upcaster")
         return value
 
-    def evolver(self, evolve: Callable[[S, E], S]) -> Callable[[S, Event], S]:
+    def evolver[S](self, evolve: Callable[[S, E], S]) -> Callable[[S, Event], S]:
         """Wraps a function of decoded events for use in a fold. An unknown type raises DecodingError."""
 
         @functools.wraps(evolve)

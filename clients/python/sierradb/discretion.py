@@ -7,19 +7,18 @@ import logging
 import traceback
 from collections.abc import Mapping
 from contextlib import AbstractContextManager
-from typing import Any, TypeVar
+from typing import Any
 
 from .errors import DecodingError, Error, MisuseError, Park
 from .hooks import Hooks
 from .model import Event
 
-E = TypeVar("E", bound=BaseException)
 # These attributes of an exception say that its text is the library's, and that a discreet client has seen it.
 OWN, PRIVATE = "_sierradb_is_own", "_sierradb_is_private"
 logger = logging.getLogger("sierradb")
 
 
-def own_error(error: E) -> E:
+def own_error[E: BaseException](error: E) -> E:
     """Marks an exception of a built-in class whose text the library has written, and which quotes no value."""
     vars(error)[OWN] = True
     return error

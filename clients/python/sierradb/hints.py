@@ -4,24 +4,23 @@ A Hint is an annotation without its wrappers: text is evaluated, aliases are fol
 Its parts are interpreted only when they are asked for, so it may be recursive. A name that only a type checker knows
 becomes Unknown, and leaves the rest of its annotation usable."""
 
-import builtins
 import functools
-import inspect
 import sys
 import types
 import typing
+from annotationlib import Format, ForwardRef, get_annotations
 from collections.abc import Callable
 from typing import Any
 
 from .personal import Personal
 
-# From Python 3.14 on, reading an annotation evaluates it. The format FORWARDREF then tolerates unknown names.
-UNEVALUATED: dict[str, Any] = {"format": 3} if sys.version_info >= (3, 14) else {}
 # These are known by name, since typing_extensions has its own. The arguments of the opaque ones describe no content.
 WRAPPERS = {"Annotated", "Final", "Required", "NotRequired", "ReadOnly"}
 OPAQUE = {"Literal", "ClassVar", "Callable", "type"}
 # These bound the aliases in a row, and the nesting of type arguments, which a recursive type could make endless.
 ALIASES_MAX, NESTING_MAX = 32, 8
+# The value of each text, by its owner and module. A recursive type is recognised by the identity of that value.
+EVALUATED: dict[tuple[str, Any, str], Any] = {}
 
 
 class UnknownType(type):
@@ -40,31 +39,23 @@ class Unknown(metaclass=UnknownType):
     """Stands for a name that can't be resolved."""
 
 
-class Names(dict[str, Any]):
-    """The names that an annotation's text can use."""
-
-    def __missing__(self, name: str) -> Any:
-        return getattr(builtins, name, None) or stand_in_for(name)
-
-
 class Hint:
     """An annotation of `owner`, a class or an alias. `bound` has the hints for its type variables."""
 
-    def __init__(self, annotation: Any, owner: Any, bound: dict[Any, "Hint"]) -> None:
+    def __init__(self, annotation: Any, owner: Any, bound: dict[Any, Hint]) -> None:
         self._annotation, self._owner, self._bound = annotation, owner, bound
-        origin = typing.get_origin(annotation) or annotation
-        self.origin: Any = typing.Union if origin is types.UnionType else origin
+        self.origin: Any = typing.get_origin(annotation) or annotation
         self.nesting: int = 1 + max((one.nesting for one in bound.values()), default=0)
         self.key: object = id(annotation), id(owner), tuple(one.key for one in bound.values())
 
     @functools.cached_property
-    def arguments(self) -> list["Hint"]:
+    def arguments(self) -> list[Hint]:
         """The hints in its brackets."""
         listed = () if name_of(self.origin) in OPAQUE else typing.get_args(self._annotation)
         return [hint_of(one, self._owner, self._bound) for one in listed]
 
     @functools.cached_property
-    def bases(self) -> list["Hint"]:
+    def bases(self) -> list[Hint]:
         """The generic bases of a class, such as `list[Personal[str]]`."""
         return [
             hint_of(base, one, self._variables if one is self.origin else {})
@@ -74,14 +65,14 @@ class Hint:
         ]
 
     @functools.cached_property
-    def fields(self) -> dict[str, "Hint"]:
+    def fields(self) -> dict[str, Hint]:
         """The annotated fields of a class and its bases. Pydantic has already resolved those of its models."""
         if self._classes and hasattr(self.origin, "__pydantic_validator__") and hasattr(self.origin, "model_fields"):
             return {name: hint_of(one.annotation, self.origin, {}) for name, one in self.origin.model_fields.items()}
         found = {
             name: hint_of(annotation, one, self._variables)
             for one in reversed(self._classes)
-            for name, annotation in inspect.get_annotations(one, **UNEVALUATED).items()
+            for name, annotation in get_annotations(one, format=Format.FORWARDREF).items()
             if not name.startswith("__")
         }
         for base in self.bases:
@@ -89,7 +80,7 @@ class Hint:
         return found
 
     @functools.cached_property
-    def personal_fields(self) -> dict[str, "Hint"]:
+    def personal_fields(self) -> dict[str, Hint]:
         """The fields in which Personal occurs."""
         return {name: one for name, one in self.fields.items() if one.is_personal}
 
@@ -108,7 +99,7 @@ class Hint:
         return self.origin.__mro__ if isinstance(self.origin, type) else ()
 
     @functools.cached_property
-    def _variables(self) -> dict[Any, "Hint"]:
+    def _variables(self) -> dict[Any, Hint]:
         variables = vars(self.origin).get("__parameters__")
         return dict(zip(variables, self.arguments, strict=False)) if isinstance(variables, tuple) else {}
 
@@ -128,10 +119,8 @@ def hint_of(annotation: Any, owner: Any, bound: dict[Any, Hint]) -> Hint:
     """Takes the wrappers off an annotation."""
     for _ in range(ALIASES_MAX):
         origin, inner = typing.get_origin(annotation) or annotation, typing.get_args(annotation)
-        if isinstance(annotation, str):
-            annotation = evaluated(annotation, owner, None)
-        elif isinstance(annotation, typing.ForwardRef):
-            annotation = evaluated(annotation.__forward_arg__, owner, annotation.__forward_module__)
+        if isinstance(annotation, str | ForwardRef):
+            annotation = evaluated(annotation, owner)
         elif isinstance(annotation, typing.TypeVar):
             if annotation in bound:
                 return bound[annotation]
@@ -151,18 +140,25 @@ def hint_of(annotation: Any, owner: Any, bound: dict[Any, Hint]) -> Hint:
 hint_of_class: Callable[[Any], Hint] = functools.lru_cache(maxsize=4096)(lambda kind: Hint(kind, None, {}))
 
 
-@functools.cache
-def evaluated(text: str, owner: Any, module: str | None) -> Any:
-    """Evaluates an annotation's text, as `typing.get_type_hints` does. If that fails, its words must decide."""
-    names = Names(vars(owner) if isinstance(owner, type) else {})
-    for field in inspect.get_annotations(owner, **UNEVALUATED) if isinstance(owner, type) else ():
-        names.pop(field, None)  # A field's default must not hide a type of the same name.
-    names |= getattr(sys.modules.get(module or getattr(owner, "__module__", "")), "__dict__", {})
-    names |= {one.__name__: one for one in (owner, *getattr(owner, "__type_params__", ())) if one is not None}
-    try:
-        return eval(text, {}, names)
-    except Exception:
-        return Personal if "Personal[" in text else Unknown
+def evaluated(annotation: str | ForwardRef, owner: Any) -> Any:
+    """Evaluates an annotation's text, with a stand-in for each unknown name. If that fails, its words must decide."""
+    reference = ForwardRef(annotation) if isinstance(annotation, str) else annotation
+    text = reference.evaluate(format=Format.STRING)
+    module = reference.__forward_module__ or getattr(owner, "__module__", "")
+    key, known = (text, owner, module), getattr(sys.modules.get(module), "__dict__", {})
+    names = {owner.__name__: owner} if owner else {}
+    if isinstance(owner, type):  # A field's default must not hide a type of the same name.
+        hidden = known | get_annotations(owner, format=Format.FORWARDREF)
+        names |= {name: value for name, value in vars(owner).items() if name not in hidden}
+    while key not in EVALUATED:
+        try:
+            EVALUATED[key] = reference.evaluate(globals=known, locals=names, owner=owner)
+        except Exception as error:
+            if isinstance(error, NameError) and error.name and error.name not in names:
+                names[error.name] = stand_in_for(error.name)
+            else:
+                EVALUATED[key] = Personal if "Personal[" in text else Unknown
+    return EVALUATED[key]
 
 
 def stand_in_for(name: str) -> Any:

@@ -57,7 +57,7 @@ class Ending(Future[None]):
 class Loop:
     """One running worker, projection or subscription. Its owner must call `end`."""
 
-    def __init__(self, running: set["Loop"], stop: Stop | None) -> None:
+    def __init__(self, running: set[Loop], stop: Stop | None) -> None:
         self._running, self._stop = running, stop
         self.is_stopped = False
         self.cutoff = math.inf  # when a shutdown stops waiting for its handlers

@@ -67,7 +67,7 @@ class Guard:
         if not self._has_ended:
             self._on_late, self._has_ended = on_late, True
 
-    def method(self, owner: "Guarded", function: Callable[..., Any], name: str) -> Callable[..., Any]:
+    def method(self, owner: Guarded, function: Callable[..., Any], name: str) -> Callable[..., Any]:
         """Returns a driver's method as a handler may call it."""
         target, commits = owner.__wrapped__, name in COMMITS
 
@@ -200,7 +200,7 @@ class Pending:
     def __aexit__(self, *error: Any) -> Any:
         return self._target.__aexit__(*error)
 
-    def __aiter__(self) -> "Pending":
+    def __aiter__(self) -> Pending:
         return self
 
     def __anext__(self) -> Awaitable[Any]:

@@ -16,7 +16,7 @@ from .model import Erased, Event, Outcome, Versions
 from .model_source import Item, Source
 from .model_table import Row, Table
 
-Write = int | str | Versions | Outcome | Erased | None
+type Write = int | str | Versions | Outcome | Erased | None
 # A position from here on is a time in nanoseconds. Only events of the first releases have lower ones.
 TIMED_POSITION_MIN = 2**57
 # A wait pauses for this share of the time that it has taken so far, within these bounds.

@@ -19,11 +19,10 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Sized
 from contextvars import ContextVar
 from numbers import Number
-from typing import Any, Generic, NamedTuple, NoReturn, Self, TypeVar, final
+from typing import Any, NamedTuple, NoReturn, Self, final
 
 from .errors import MisuseError
 
-T_co = TypeVar("T_co", covariant=True)
 SUBJECT = re.compile(r"[A-Za-z0-9_.{}-]{1,128}")
 OPEN, VALUE, SEALED = "$personal", "value", "$sealed"
 HASH_TAG = re.compile(r"\{[^}]+\}")
@@ -88,7 +87,7 @@ given_warnings: set[str] = set()
 
 
 @final
-class Personal(Generic[T_co]):
+class Personal[T]:
     """A value that is encrypted with its subject's key, and reads as None once that subject is forgotten.
 
     Printing hides the value, and serialisers that don't know this class can't reach it. What you copy out of `value`
@@ -97,9 +96,9 @@ class Personal(Generic[T_co]):
     __slots__ = "_box", "_reveal", "_subject"
     __iter__ = None  # `__getitem__` would otherwise make it iterable
 
-    def __init__(self, subject: str, value: T_co | None) -> None:
+    def __init__(self, subject: str, value: T | None) -> None:
         self._subject = checked_subject(subject)
-        self._reveal: Callable[[], T_co | None] = lambda: value
+        self._reveal: Callable[[], T | None] = lambda: value
         self._box: str | None = None
 
     @property
@@ -108,9 +107,9 @@ class Personal(Generic[T_co]):
         return self._subject
 
     @property
-    def value(self) -> T_co | None:
+    def value(self) -> T | None:
         """The value, or None if the subject is forgotten. Raises DecodingError if the field is still sealed."""
-        value: T_co | None = peek(self)
+        value: T | None = peek(self)
         if tally := current_tally.get():
             tally.readings.append(Reading(self._subject, value is None))
         return value
@@ -158,10 +157,10 @@ class Personal(Generic[T_co]):
         state = "sealed" if self.is_sealed else "forgotten" if self.is_forgotten else "hidden"
         return f"Personal({self._subject!r}, <{state}>)"
 
-    def __copy__(self) -> "Personal[T_co]":
+    def __copy__(self) -> Personal[T]:
         return self
 
-    def __deepcopy__(self, memo: dict[int, Any]) -> "Personal[T_co]":
+    def __deepcopy__(self, memo: dict[int, Any]) -> Personal[T]:
         return converted(self, lambda value: copy.deepcopy(value, memo))
 
     def __reduce_ex__(self, protocol: object) -> NoReturn:

@@ -27,7 +27,7 @@ COMMON_SHARE, BUCKET_SHARE, KEY_SHARE = 0.5, 0.2, 0.05
 # A client that doesn't route asks for the buckets once this many places of a node are taken.
 BUSY_PLACES_MIN = 3
 
-Streams = Callable[[], Sequence[str]]
+type Streams = Callable[[], Sequence[str]]
 
 
 class Place:

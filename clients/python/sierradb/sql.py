@@ -32,7 +32,7 @@ def call(function: Callable[..., Any], *arguments: Any) -> Operation[Any]:
 class Link:
     """One open connection, with a cursor for the library's own statements."""
 
-    def __init__(self, database: "Database", connection: Any, lender: Any) -> None:
+    def __init__(self, database: Database, connection: Any, lender: Any) -> None:
         self.database, self.connection, self.lender = database, connection, lender
         self.is_sqlite = hasattr(connection, "executescript")
         self._libpq = getattr(connection, "pgconn", None) or getattr(connection, "info", None)  # of psycopg 3 or 2

@@ -6,7 +6,7 @@ import contextlib
 import json
 import re
 from collections.abc import Callable, Container, Iterator
-from typing import Any, NoReturn, TypeAlias
+from typing import Any, NoReturn
 
 from .errors import MisuseError
 from .marks import parts_in
@@ -15,7 +15,7 @@ from .personal import OPEN, SEALED, SUBJECT, VALUE, OpenForm, Personal, converte
 BOXED = re.compile(f"({SUBJECT.pattern}):")
 MOVED_LENGTH_MIN = 10
 # An opener gets a subject and a box, and returns the field, or raises UnreadableError.
-Opener: TypeAlias = Callable[[str, str], Personal[Any]]
+type Opener = Callable[[str, str], Personal[Any]]
 
 
 class UnreadableError(Exception):
@@ -48,7 +48,7 @@ class Unsealer:
             kind = type(error).__name__  # The error itself has the text.
         raise UnreadableError(f"it has `sealed_version`, but its payload or a box isn't JSON ({kind})")
 
-    def __deepcopy__(self, memo: object) -> "Unsealer":
+    def __deepcopy__(self, memo: object) -> Unsealer:
         return self
 
     def __reduce_ex__(self, protocol: object) -> NoReturn:

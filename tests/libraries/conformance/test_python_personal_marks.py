@@ -18,6 +18,8 @@ from sierradb.plain import to_plain
 from typing_extensions import TypeAliasType
 
 if TYPE_CHECKING:
+    from collections import deque
+
     Hidden = Personal[str]
 
 T = TypeVar("T")
@@ -127,6 +129,17 @@ def test_each_personal_place_takes_a_personal_and_no_bare_value(dump: Any) -> No
         with pytest.raises(TypeError, match="wrap it") as caught:
             print(kind, codec.encode("s", made(build(VALUE))))
         assert VALUE not in str(caught.value)
+
+
+def test_a_container_that_only_a_type_checker_knows_hides_no_personal() -> None:
+    @dataclass
+    class Queued:
+        names: deque[Email]
+
+    codec = Codec(Queued, dump=dataclasses.asdict, reads_back=False)
+    codec.encode("s", Queued([NAME]))
+    with pytest.raises(TypeError, match="wrap it"):
+        codec.encode("s", Queued([VALUE]))
 
 
 def test_other_alternatives_and_recursive_types_are_no_obstacle() -> None:
