@@ -36,7 +36,7 @@ def users_line(tenant):
 
 def shop_lines():
     """Returns the users for the libraries' tests. `shop` has its application's keys, and what the guide adds. `wide`
-    has more. `older` and `writer` may not run ECOMMIT, and `plain` has no permission for snapshots."""
+    has more. `no-ecommit` may not run ECOMMIT or EERASE, and `plain` has no permission for snapshots."""
     page = Path(ROOT, "docs", "reference", "libraries.md").read_text(encoding="utf-8")
     guide = page.partition("\n## Permissions\n")[2]
     # The first pattern has the tests' random stream names, which contain "t" and 12 hexadecimal digits.
@@ -45,8 +45,7 @@ def shop_lines():
     added = " ".join(snapshots + re.findall(r"`(%R~\$(?:all|deletions\S*))`", guide))
     commands = re.search(r"the commands `(.*?)`", guide)[1]
     return (f"user shop on >password {own} {added} {commands}\n"
-            f"user wide on >password ~* {commands}\nuser older on >password ~* {commands} -ecommit -eerase\n"
-            "user writer on >password %W~* +hello +econsistency +multi +exec +unwatch +xadd +eappend\n"
+            f"user wide on >password ~* {commands}\nuser no-ecommit on >password ~* {commands} -ecommit -eerase\n"
             f"user plain on >password {own} {commands}\n")
 
 
@@ -55,7 +54,6 @@ class Store:
         users = folder / "users"
         users.touch(0o600)
         users.write_text("".join(users_line(f"t{number}") for number in range(TENANTS))
-                         + "user no-multi on >password ~* +@all -multi\n"
                          + shop_lines())
         config = {"partition.count": 256, "bucket.count": 2, "network.users_file": users, "deletion.streams": "*",
                   "network.password": PASSWORD, "append.strict_versioning": True,

@@ -22,7 +22,7 @@ from . import committing, deciding, erasing, folding, recalling
 from .asynchronous_connections import Connections
 from .blocking import Decided
 from .decision import Decision
-from .effects import Call, Command, Effect, Operation, Send, Sleep, T
+from .effects import Call, Command, Effect, Operation, Send, Sleep
 from .filters import Filter
 from .folding import Snapshots
 from .hooks import Hooks
@@ -40,7 +40,7 @@ from .working import GIVE_BACK_S, Worker, WorkOptions
 class AsyncView:
     """What a decision reads through. Its events are appended only if nothing that it has read has changed."""
 
-    def __init__(self, client: "AsyncClient", decision: Decision) -> None:
+    def __init__(self, client: AsyncClient, decision: Decision) -> None:
         self._client, self._decision = client, decision
 
     def is_stopping(self) -> bool:
@@ -51,7 +51,7 @@ class AsyncView:
         """Returns all events of a stream or a query, or those after a version or position."""
         return await self._client.run(self._decision.read(source, after))
 
-    async def fold(
+    async def fold[T](
         self, source: str | Query, initial: T, evolve: Callable[[T, Event], T], snapshots: Snapshots | None = None
     ) -> T:
         """Returns the state that `evolve` makes of a copy of `initial` and all events."""
@@ -125,7 +125,7 @@ class AsyncClient:
     ) -> Outcome:
         """Appends what the function returns, and calls it again after a conflict.
 
-        A command with an id takes effect once. Its `scope` is a stream that it appends to, within which the id is
+        A command with an id takes effect once. It needs a `scope`, a stream that it appends to, in which the id is
         unique."""
         return await self.run(deciding.decide(self._session, function, command_id, scope))
 
@@ -258,7 +258,7 @@ class AsyncClient:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    async def run(self, operation: Operation[T]) -> T:
+    async def run[T](self, operation: Operation[T]) -> T:
         """Drives an operation to its end, and returns its result. Only this package may call it."""
         resume: Callable[[Any], Any] = operation.send
         value = None

@@ -1,9 +1,9 @@
 """Sends the asyncio client's requests on redis-py's connections, and keeps the idle ones for reuse.
 
 A Send is one try of a pipeline on one node. It has a connection to itself, because replies come in order: on a shared
-one, a call that waits for a locked stream would hold up all behind it. A Send's `then` makes a second pipeline from the
-first one's replies, for the same connection. A connection belongs to the event loop that opened it, so each loop has
-its own pool, and its own queues for `max_connections`. A loop that isn't running thus takes nothing from the others.
+one, a call that waits for a locked stream would hold up all behind it. A connection belongs to the event loop that
+opened it, so each loop has its own pool, and its own queues for `max_connections`. A loop that isn't running thus takes
+nothing from the others.
 
 A connection is closed if its exchange fails or is cancelled, so no unread reply reaches the next call. A failure to
 connect raises NotSentError, which tells the session that the commands have had no effect.
@@ -46,7 +46,6 @@ class Connection:
 
     def __init__(self, node: Node, inner: Any) -> None:
         self._node, self._inner, self._transport = node, inner, inner._writer.transport
-        self._can_read = getattr(inner, "can_read", None) or inner.can_read_destructive  # of older redis-py
         self._opened_at = self._heard_at = time.monotonic()
         self._silence_s = self._until = self._timer_at = math.inf
         self._timer: asyncio.TimerHandle | None = None
@@ -60,7 +59,7 @@ class Connection:
         """Tells whether this idle connection is open at both ends, and needn't be renewed."""
         try:
             return self._opened_at >= self._node.renewed_at and not (
-                await self._can_read() or self._transport.is_closing()
+                await self._inner.can_read() or self._transport.is_closing()
             )
         except (redis.RedisError, OSError):
             return False
@@ -174,7 +173,6 @@ class Connections:
             while send.gate and (question := send.gate(connection)):
                 question.on_reply(*await connection.exchange([question.command]))
             replies = await connection.exchange(send.commands)
-            replies = await connection.exchange(send.then(replies)) if send.then else replies
         except BaseException as error:
             connection.fail(error)
             raise

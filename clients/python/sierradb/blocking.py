@@ -19,7 +19,7 @@ from uuid import UUID
 from . import committing, deciding, erasing, folding, recalling
 from .blocking_connections import Connections
 from .decision import Decision
-from .effects import Call, Command, Effect, Operation, Send, Sleep, T
+from .effects import Call, Command, Effect, Operation, Send, Sleep
 from .filters import Filter
 from .folding import Snapshots
 from .hooks import Hooks
@@ -33,13 +33,13 @@ from .session import Session
 from .sql import Links
 from .working import Worker, WorkOptions
 
-Decided = NewEvent | Iterable[NewEvent] | None
+type Decided = NewEvent | Iterable[NewEvent] | None
 
 
 class View:
     """What a decision reads through. Its events are appended only if none of that has changed."""
 
-    def __init__(self, client: "Client", decision: Decision) -> None:
+    def __init__(self, client: Client, decision: Decision) -> None:
         self._client, self._decision = client, decision
 
     def is_stopping(self) -> bool:
@@ -52,7 +52,7 @@ class View:
         Raises LookupError if the stream doesn't have that version any more."""
         return self._client.run(self._decision.read(source, after))
 
-    def fold(
+    def fold[T](
         self, source: str | Query, initial: T, evolve: Callable[[T, Event], T], snapshots: Snapshots | None = None
     ) -> T:
         """Applies `evolve` to a copy of `initial` and each event. Raises LookupError if the stream is trimmed.
@@ -128,8 +128,8 @@ class Client:
     ) -> Outcome:
         """Appends what the function returns. After a conflict it is called again, but never after a lost reply.
 
-        A command with an id takes effect once, however often and from wherever it is submitted. Its `scope` is a
-        stream that it appends to, usually its entity's.
+        A command with an id takes effect once, however often and from wherever it is submitted. It needs a
+        `scope`, which is a stream that it appends to, usually its entity's.
         """
         return self.run(deciding.decide(self._session, function, command_id, scope))
 
@@ -281,7 +281,7 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def run(self, operation: Operation[T]) -> T:
+    def run[T](self, operation: Operation[T]) -> T:
         """Drives an operation to its end, and returns its result. Only this package may call it."""
         resume: Callable[[Any], Any] = operation.send
         value = None

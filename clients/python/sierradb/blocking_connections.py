@@ -2,8 +2,7 @@
 
 A Send is one try of a pipeline on one node, which must end by its time `until`. It has a connection to itself, and the
 session limits how many run at a time. A failure to connect raises NotSentError, which tells the session that the
-commands have had no effect. A Send's `then` makes a second pipeline from the first one's replies, for the same
-connection. A timer closes the connections that have been idle for too long.
+commands have had no effect. A timer closes the connections that have been idle for too long.
 
 redis-py's own pool isn't used: it has no deadline, and older versions take a lock that a signal handler can't. Two
 of its private names are, `_sock` and `_wrap_socket_with_ssl`, for which pyproject.toml bounds its version."""
@@ -106,7 +105,6 @@ class Connections:
             while send.gate and (question := send.gate(connection)):
                 question.on_reply(*exchange(connection, [question.command]))
             replies = exchange(connection, send.commands)
-            replies = exchange(connection, send.then(replies)) if send.then else replies
         except BaseException as error:
             connection.disconnect()  # its unread replies and its watches must not reach the next caller
             if isinstance(error, redis.TimeoutError):

@@ -1,8 +1,7 @@
 """Builds and sends one ECOMMIT: events, together with the guards that must hold for them to be stored.
 
 Every copy of a commit carries the same request key, by which the server knows a repeat. A commit whose reply is lost is
-therefore simply sent again. Where the server lacks ECOMMIT, `send_by_any_path` falls back on `older.append`, which the
-library calls the older path.
+therefore simply sent again.
 
 A guard is a stream's expected version, a query without a newer match, a consumer's ticket for the delivery that it
 acknowledges, or a token. The server returns a token with a read, and accepts it only if nothing has been erased since.
@@ -16,9 +15,8 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 from uuid import UUID
 
-from . import older
 from .effects import Command, Operation
-from .errors import ConflictError, RefusedError, UnavailableError, UnknownOutcomeError, UnsupportedError
+from .errors import ConflictError, RefusedError, UnavailableError, UnknownOutcomeError
 from .hooks import with_metadata
 from .keys import beside, key_of
 from .model import NewEvent, Query, Versions, Word
@@ -50,7 +48,8 @@ class Commit:
 
     `expected` has each stream's last version, or None if it must be empty. The server records a `command`'s id, and
     reports a later commit with that id as a repeat. If the application chose the `key`, the option COMPAT makes the
-    server also look for events that the older path stored with it. Without `retries`, there is one try."""
+    server also look for events that were stored with it as `IDEMPOTENCY_KEY key-N`. Without `retries`, there is one
+    try."""
 
     events: Sequence[NewEvent] = ()
     expected: Mapping[str, int | None] = field(default_factory=dict)
@@ -77,20 +76,11 @@ class Commit:
                 yield from sealer.fetch_keys(session, deadline)
                 self._sealer = sealer
 
-    def add_marker(self, session: Session, marker: str) -> None:
-        """Adds the event that records a command's id in a stream of its own, which must be empty."""
-        event = NewEvent(marker, "CommandHandled")
-        self.events, self.expected = [*self.events, event], {**self.expected, marker: None}
-        if self._sealer:
-            self._sealer.add_marker(session, event)
-        elif self._options:
-            self._options.append(event.options())
-
     def send(self, session: Session, deadline: float | None) -> Operation[tuple[Versions, bool]]:
-        """Returns the versions, and whether the command is a repeat. Raises UnsupportedError if ECOMMIT is lacking."""
-        if self._options is None:
-            yield from self.prepare(session, deadline)
-        encoded = self._options or [event.options() for event in self._sealed()]
+        """Returns the versions, and whether the command is a repeat."""
+        yield from self.prepare(session, deadline)
+        sealed = self._sealer.sealed(self.key) if self._sealer else ()
+        encoded = self._options or [event.options() for event in sealed]
         guards = self._guards()
         words: list[Word] = ["ECOMMIT", "REQUEST", self.key, *("COMPAT",) * self.is_callers_key]
         if self.command:
@@ -107,8 +97,6 @@ class Commit:
                 writes=bool(self.events),
                 deadline=deadline,
                 on_doubt=self._doubt,
-                feature="commits",
-                has_older_path=not self.command,
                 retries=lambda: self.retries,
                 streams=self._streams,
             )
@@ -120,35 +108,6 @@ class Commit:
         versions.position = int(reply[5] or 0)
         return versions, reply[1] == b"repeat"
 
-    def send_by_any_path(
-        self, session: Session, deadline: float | None, *, is_older: bool = False
-    ) -> Operation[Versions]:
-        """Sends ECOMMIT, or uses the older path if the server lacks it. The commit must have events and no command."""
-        if not is_older and session.offers("commits"):
-            try:
-                return (yield from self.send(session, deadline))[0]
-            except UnsupportedError:
-                pass
-            except RefusedError as error:
-                raise older.refusal_as_before(error, self.events, self.expected) from None
-        # A ticket is the entry's id, an @, and more. The older path acknowledges by the bare id.
-        more = [("XACK", *self.ack[:2], self.ack[2].partition(b"@")[0])] if self.ack else []
-        conditions = [(query, after) for query, after, _ in self.conditions]
-        yield from self.prepare(session, deadline)
-        return (
-            yield from older.append(
-                session,
-                self._sealed(),
-                self.expected,
-                conditions,
-                key=self.key,
-                is_callers_key=self.is_callers_key,
-                more=more,
-                deadline=deadline,
-                on_doubt=self._doubt,
-            )
-        )
-
     def is_ended_by(self, conflict: ConflictError) -> bool:
         """Tells whether no delayed copy of this commit can be stored after the conflict.
 
@@ -157,10 +116,6 @@ class Commit:
         wanted = self.expected[conflict.source] if conflict.kind == "version" else None
         is_lasting = wanted is not None and conflict.version is not None and conflict.version > wanted
         return is_lasting or not (self.events and self.is_in_doubt)
-
-    def _sealed(self) -> Sequence[NewEvent]:
-        """Returns the events of a prepared commit as they are stored."""
-        return self._sealer.sealed(self.key) if self._sealer else self.events
 
     def _streams(self) -> list[str]:
         """Names the commit's streams, by which the session finds its bucket's share of the connections."""
@@ -233,7 +188,7 @@ def send_append(session: Session, commit: Commit, key: str | UUID | None) -> Ope
     else:
         commit.events = with_metadata(commit.events, session.hooks.metadata())
     try:
-        return (yield from commit.send_by_any_path(session, session.deadline()))
+        return (yield from commit.send(session, session.deadline()))[0]
     except ConflictError as conflict:
         conflict.is_final = commit.is_ended_by(conflict)
         raise
@@ -265,7 +220,7 @@ def cancel(session: Session, stream: str) -> Operation[bool]:
             return False
         try:
             commit = Commit([NewEvent(stream, "ScheduleCancelled")], {stream: last[0].version})
-            yield from commit.send_by_any_path(session, None)
+            yield from commit.send(session, None)
         except ConflictError:
             continue
         return True

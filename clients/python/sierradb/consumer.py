@@ -1,9 +1,8 @@
 """Sends the requests by which a worker takes, renews and releases a consumer group's events.
 
 A delivered event is pending under the worker's name for a lease. Its ticket identifies that one delivery, so a late
-request can't affect another worker's. An older server has no tickets, and takes the bare id. To give an event back is
-to release it without counting the delivery, and to park it is to make it a dead letter. XNACK's mode SILENT gives back,
-FAIL counts the delivery, and FATAL parks.
+request can't affect another worker's. To give an event back is to release it without counting the delivery, and to park
+it is to make it a dead letter. XNACK's mode SILENT gives back, FAIL counts the delivery, and FATAL parks.
 
 A request whose reply is lost can leave events pending under the worker's name that the worker doesn't hold. These are
 called strays. The next fetch searches for them and gives them back, so that they needn't wait for their lease to end.
@@ -20,7 +19,7 @@ from typing import Any
 from . import groups
 from .discretion import summary_of
 from .effects import Operation
-from .errors import Park, RetryLater, UnavailableError, UnsupportedError
+from .errors import Park, RetryLater, UnavailableError
 from .filter_watch import FilterWatch
 from .groups import Delivery
 from .model import Group, Word, milliseconds
@@ -53,16 +52,12 @@ class Consumer:
     def fetch(self, count: int, held: set[bytes], *, blocks: bool) -> Operation[list[Delivery] | None]:
         """Takes up to `count` events. Returns None if the caller should fetch again, as after strays were given back.
 
-        `held` has the ids of the events that the worker already holds. With ALL_FIELDS, the server returns tickets; if
-        it refuses that option, the session stops offering it for a while. A fetch that `blocks` skips a search for
-        strays that fails."""
-        feature = "tickets" if self._session.offers("tickets") else None
+        `held` has the ids of the events that the worker already holds. With ALL_FIELDS, the server returns tickets. A
+        fetch that `blocks` skips a search for strays that fails."""
         words = ("GROUP", self._group.name, self._name, "COUNT", count, *(("BLOCK", BLOCK_MS) * blocks))
-        command = ("XREADGROUP", *words, *(ALL_FIELDS if feature else ()), "STREAMS", self._group.key, ">")
+        command = ("XREADGROUP", *words, *ALL_FIELDS, "STREAMS", self._group.key, ">")
         try:
-            reply = yield from self._ask(*command, on_doubt=self._doubt, feature=feature, gate=self._gate)
-        except UnsupportedError:
-            return None
+            reply = yield from self._ask(*command, on_doubt=self._doubt, gate=self._gate)
         except GeneratorExit:
             self._doubt()
             raise
@@ -77,13 +72,8 @@ class Consumer:
             return None
         return deliveries
 
-    def renew(self, deliveries: Sequence[Delivery], *, may_be_lost: bool) -> Operation[set[bytes]]:
-        """Renews the leases, and returns the ids of the events that the worker still has.
-
-        Without tickets, a claim would take an event from another worker, so the pending events are checked first."""
-        if may_be_lost and any(delivery.is_older for delivery in deliveries):
-            own = set((yield from self.pending()))
-            deliveries = [delivery for delivery in deliveries if delivery.entry in own]
+    def renew(self, deliveries: Sequence[Delivery]) -> Operation[set[bytes]]:
+        """Renews the leases, and returns the ids of the events that the worker still has."""
         if not deliveries:
             return set()
         tickets = (delivery.ticket for delivery in deliveries)
@@ -116,9 +106,9 @@ class Consumer:
             delay_ms = milliseconds(min(max(failure.delay, timedelta()), DELAY_MAX))
             return self._release("SILENT", [delivery.ticket], "DELAY", delay_ms, deadline=deadline)
         text = reason_of(failure, is_discreet=self._session.is_discreet)
-        reason = () if delivery.is_older else ("REASON", text[:REASON_MAX].encode(errors="replace"))
+        reason = text[:REASON_MAX].encode(errors="replace")
         mode = "FATAL" if isinstance(failure, Park) else "FAIL"
-        return self._release(mode, [delivery.ticket], *reason, deadline=deadline)
+        return self._release(mode, [delivery.ticket], "REASON", reason, deadline=deadline)
 
     def give_back(self, tickets: Sequence[bytes], deadline: float | None = None) -> Operation[None]:
         """Releases events without counting their delivery."""

@@ -2,8 +2,7 @@
 
 A stream that was read must still have the same last version, and a query must have no newer match. Each read also
 yields a token, by which the server checks that nothing of it has been erased since. Because the commit checks all this,
-a command's first try may read stale data; the tries after a conflict read linearizably. The older path, for servers
-that lack ECOMMIT, has no tokens and always reads linearizably.
+a command's first try may read stale data; the tries after a conflict read linearizably.
 
 A version counts a stream's events from 0, and a position is an event's place in the global order. A query selects
 events among the streams of one partition key. A trim drops a stream's oldest events."""
@@ -14,7 +13,7 @@ from typing import Any, NamedTuple
 from .committing import Commit, Condition, check_conditions
 from .contention import Contention
 from .effects import Operation
-from .errors import ConflictError, UnsupportedError
+from .errors import ConflictError
 from .model import Event, NewEvent, Query
 from .opening import open_events
 from .reading import Cursor
@@ -30,8 +29,8 @@ class Read(NamedTuple):
     """The events of one source, which may have been read in several tries.
 
     `last` is the version or position up to which all were read. `state` is the newest read's first reply, with the
-    source's bounds, and `token` is from the oldest read. The older path has neither. The bounds are `first` and `last`,
-    which are versions, and `start`, which is "trimmed" after a trim."""
+    source's bounds, and `token` is from the oldest read. The bounds are `first` and `last`, which are versions, and
+    `start`, which is "trimmed" after a trim."""
 
     events: list[Event]
     last: int | None
@@ -42,20 +41,13 @@ class Read(NamedTuple):
 class Decision:
     """The reads of one function through all its tries, and the guards of the current try."""
 
-    def __init__(
-        self,
-        session: Session,
-        deadline: float | None = None,
-        contention: Contention | None = None,
-        *,
-        has_older_path: bool = True,
-    ) -> None:
+    uses_snapshots = True
+
+    def __init__(self, session: Session, deadline: float | None = None, contention: Contention | None = None) -> None:
         """Only a command, a call of `decide`, has a `contention`, by which it takes turns on a busy source.
 
         A worker's handler has none. It may act outside the store, so its reads are always linearizable."""
         self.session, self.deadline, self._contention = session, deadline, contention
-        self._has_older_path = has_older_path
-        self.is_older = has_older_path and not session.offers("commits")
         self.conflicts = 0
         self.goes_on: Callable[[], bool] = lambda: True  # a worker replaces it
         self._earlier: dict[Hashable, Read] = {}
@@ -63,7 +55,6 @@ class Decision:
 
     def _begin_try(self) -> None:
         self.first: str | None = None
-        self.may_be_stale = False
         self._versions: dict[str, int | None] = {}
         self._tokens: dict[str, bytes] = {}
         self._conditions: list[Condition] = []
@@ -97,7 +88,7 @@ class Decision:
         return list(events)
 
     def read_guarded(self, source: str | Query, after: int | None) -> Operation[Read]:
-        """Reads a source and records its guards. The first source of a try is kept as `first`, for naming a command's
+        """Reads a source and records its guards. The first source of a try is kept as `first`, for finding a command's
         marker. If a stream is read twice, the first read's version is expected."""
         if isinstance(source, str) and source.startswith("$"):
             raise ValueError(f"no append can be conditional on {source}: read a stream or a Query")
@@ -141,25 +132,12 @@ class Decision:
 
     def _read_on(self, source: str | Query, after: int | None, earlier: Read | None) -> Operation[Read]:
         """Reads a source. A command continues after its earlier read, whose token tells whether that still holds."""
-        if self.is_older or not self._contention or self.conflicts >= CONFIRMATIONS_MAX:
+        if not self._contention or self.conflicts >= CONFIRMATIONS_MAX:
             earlier = None
-        is_fresh = self.is_older or self.conflicts > 0 or not self._contention or self._contention.has_turn()
-        cursor = Cursor(
-            source,
-            earlier.last if earlier else after,
-            linearizable=is_fresh,
-            deadline=self.deadline,
-            with_state=not self.is_older,
-            has_older_path=self._has_older_path,
-        )
-        try:
-            events = yield from cursor.rest(self.session)
-        except UnsupportedError:
-            if not self._has_older_path:
-                raise
-            self.is_older = True
-            return (yield from self._read_on(source, after, None))
-        self.may_be_stale |= not is_fresh
+        is_fresh = self.conflicts > 0 or not self._contention or self._contention.has_turn()
+        start = earlier.last if earlier else after
+        cursor = Cursor(source, start, linearizable=is_fresh, deadline=self.deadline, with_state=True)
+        events = yield from cursor.rest(self.session)
         if not earlier:
             return Read(events, cursor.last, cursor.state, cursor.state.get(b"token"))
         # Events that were trimmed since the earlier read are dropped.

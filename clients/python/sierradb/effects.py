@@ -7,15 +7,14 @@ Each client's `run` carries them out. An effect that fails raises its error insi
 import math
 from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import Future
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple
 
 from .addresses import Node
 from .model import Word
 
-T = TypeVar("T")
-Command: TypeAlias = Sequence[Word]
-Effect: TypeAlias = "Send | Sleep | Wait | Call"
-Operation: TypeAlias = Generator[Effect, Any, T]
+type Command = Sequence[Word]
+type Effect = Send | Sleep | Wait | Call
+type Operation[T] = Generator[Effect, Any, T]
 
 
 class Question(NamedTuple):
@@ -27,19 +26,17 @@ class Question(NamedTuple):
 
 # A gate gets the connection of a try, and returns questions to ask there first, until it has none. What their functions
 # raise ends the try.
-Gate: TypeAlias = Callable[[object], Question | None]
+type Gate = Callable[[object], Question | None]
 
 
 class Send(NamedTuple):
     """Sends one pipeline to a node. The result is the list of its replies, with errors among them as values.
 
-    `then` gets these replies, and returns a second pipeline for the same connection, whose replies are the result. It
-    times out at `until`, by the monotonic clock. `silence_s` shortens the node's timeouts for connecting and for
+    It times out at `until`, by the monotonic clock. `silence_s` shortens the node's timeouts for connecting and for
     silence."""
 
     node: Node
     commands: Sequence[Command]
-    then: Callable[[list[Any]], Sequence[Command]] | None = None
     until: float = math.inf
     silence_s: float = math.inf
     gate: Gate | None = None

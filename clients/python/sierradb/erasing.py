@@ -8,15 +8,14 @@ A fold's snapshots are cached states in a second stream of the same partition, s
 partition is a fixed part of a bucket, and its deletion log records each erasure and trim. A trim drops a stream's
 oldest events."""
 
-import contextlib
 import json
 import time
 from collections import defaultdict
 from collections.abc import Iterable
 
-from . import older, subjects
+from . import subjects
 from .effects import Operation, Sleep
-from .errors import Error, RefusedError, UnsupportedError
+from .errors import Error, RefusedError
 from .folding import snapshots_of
 from .loops import Stop
 from .model import Erased
@@ -96,35 +95,21 @@ def erase_snapshots(session: Session, stream: str, *, warns: bool = True) -> Ope
 def erase_page(session: Session, stream: str, versions: list[int] | None) -> Operation[Erased]:
     """Erases some versions, or else the whole stream, in one request.
 
-    If the server can tell the stream's end, the request names only existing events, so a late copy erases no newer one.
-    Otherwise `older.erase` sends DEL or XDEL, which give no receipt."""
-    try:
-        end = yield from next_version(session, stream)
-    except RefusedError as error:
-        if error.code != "NOPERM":
-            raise
-        end = None  # the user may erase the stream, but not read it
-    if end is not None and session.offers("erasures"):
-        chosen = [version for version in ([end - 1] if versions is None else versions) if version < end]
-        if not chosen or end == 0:
-            return Erased(stream, 0, 0)
-        words = "EERASE", stream, "THROUGH" if versions is None else "VERSIONS", *chosen
-        with contextlib.suppress(UnsupportedError):
-            reply = as_map((yield from session.ask(*words, stream=stream, writes=True, feature="erasures")))
-            return Erased(stream, reply[b"erased"], reply[b"receipt"])
-    return Erased(stream, (yield from older.erase(session, stream, versions)), None)
+    The request names only existing events, so a late copy erases no newer one."""
+    end = yield from next_version(session, stream)
+    chosen = [version for version in ([end - 1] if versions is None else versions) if version < end]
+    if not chosen or end == 0:
+        return Erased(stream, 0, 0)
+    words = "EERASE", stream, "THROUGH" if versions is None else "VERSIONS", *chosen
+    reply = as_map((yield from session.ask(*words, stream=stream, writes=True)))
+    return Erased(stream, reply[b"erased"], reply[b"receipt"])
 
 
-def next_version(session: Session, stream: str) -> Operation[int | None]:
-    """Returns the version of the stream's next event, counting trimmed ones, or None if the server is too old."""
-    try:
-        # STATE adds the stream's `first` and `last` version. Without events, `first` is the next version.
-        words = "ESCAN", stream, "+", "-", "STATE", "COUNT", 0
-        state = as_map((yield from session.ask(*words, stream=stream, feature="erasures")))
-    except RefusedError as error:
-        if error.code != "UPGRADE":
-            raise
-        return None
+def next_version(session: Session, stream: str) -> Operation[int]:
+    """Returns the version of the stream's next event, counting trimmed ones.
+
+    STATE adds the stream's `first` and `last` version. Without events, `first` is the next version."""
+    state = as_map((yield from session.ask("ESCAN", stream, "+", "-", "STATE", "COUNT", 0, stream=stream)))
     return int(state[b"first"] if state[b"last"] is None else state[b"last"] + 1)
 
 

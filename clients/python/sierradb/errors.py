@@ -14,9 +14,9 @@ class ConflictError(Error):
     """A stream isn't at the expected version, or a condition has a match. Nothing was stored.
 
     `kind` names what has failed: a stream's version, a query with a match at a position of the global order, a read of
-    something that is erased by now, or a worker's ticket for its delivery. A server before 0.5.0 reports none of the
-    fields. `is_final` matters for `append`: if it is False, a copy of the request is still unanswered, and will be
-    stored if its conditions hold again when it arrives."""
+    something that is erased by now, or a worker's ticket for its delivery. `is_final` matters for `append`: if it is
+    False, a copy of the request is still unanswered, and will be stored if its conditions hold again when it arrives.
+    """
 
     kind: str | None = None  # "version", "position", "erased" or "ticket"
     source: Any = None  # the stream or the Query
@@ -60,10 +60,6 @@ class RestoredError(RefusedError):
 
         The server's text begins with that number."""
         return int(self.text.partition(" ")[0])
-
-
-class UnsupportedError(RefusedError):
-    """The request needs a newer server, or a command that the user may not run."""
 
 
 class DecodingError(Error, ValueError, TypeError):

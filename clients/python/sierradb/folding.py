@@ -9,9 +9,8 @@ already erased.
 A snapshot is only a cache, so no failure of it reaches the application. One that can't be dumped, stored, read, loaded
 or folded on is logged and left out, and its requests get only a part of the command's time.
 
-A Decision does the reading, and turns each read into guards of the application's commit. `is_older` means that the
-server has no tokens, so snapshots are off. A read's `state` has the stream's `first` version, and `start`, which is
-"trimmed" if its oldest events were dropped."""
+A Decision does the reading, and turns each read into guards of the application's commit. A read's `state` has the
+stream's `first` version, and `start`, which is "trimmed" if its oldest events were dropped."""
 
 import contextlib
 import copy
@@ -27,8 +26,8 @@ from typing import Any
 from .committing import Commit
 from .deadlines import optional_deadline
 from .decision import Decision, Read
-from .effects import Operation, T
-from .errors import ConflictError, DecodingError, Error, UnavailableError, UnknownOutcomeError, UnsupportedError
+from .effects import Operation
+from .errors import ConflictError, DecodingError, Error, UnavailableError, UnknownOutcomeError
 from .keys import bare_name, is_too_long, key_of
 from .model import Event, NewEvent, Query, with_sealed_version
 from .personal import Exposure, Tally
@@ -87,8 +86,8 @@ class Cache:
     def is_of_other_fold(self, stated: object, stored: object) -> bool:
         """Tells whether a different fold has stored a snapshot, which has the identity `stated` and the JSON `stored`.
 
-        A snapshot from another language or an older library is judged only by its shape: an object needs all keys of
-        the initial state, and a list or an object must not stand for another type."""
+        A snapshot from another language is judged only by its shape: an object needs all keys of the initial state,
+        and a list or an object must not stand for another type."""
         if (own := self.identity()) is None:
             return False
         if isinstance(stated, str) and stated.startswith(LANGUAGE):
@@ -117,13 +116,13 @@ def snapshots_of(stream: str) -> str | None:
     return None if is_too_long(name) else name
 
 
-def fold(
+def fold[T](
     decision: Decision, source: str | Query, initial: T, evolve: Callable[[T, Event], T], snapshots: Snapshots | None
 ) -> Operation[T]:
     """Returns the source's state, starting from a snapshot if one is valid. `home` is the stream of the snapshots."""
     if snapshots and isinstance(source, Query):
         raise ValueError("only a stream can have snapshots: an erasure wouldn't find those of a query")
-    home = snapshots_of(source) if snapshots and isinstance(source, str) and not decision.is_older else None
+    home = snapshots_of(source) if snapshots and isinstance(source, str) and decision.uses_snapshots else None
     cache = Cache(snapshots, initial, evolve) if snapshots else None
     resumed = (yield from resume(decision, str(source), home, cache)) if home and cache else None
     folded: T
@@ -164,7 +163,7 @@ def resume(decision: Decision, stream: str, home: str, cache: Cache) -> Operatio
             "a snapshot is ignored, because another fold has stored it with the same schema number: give each state a "
             'name as its schema, such as "balance 1"'
         )
-    except (ConflictError, UnsupportedError):
+    except ConflictError:
         pass
     except Exception as error:
         logger.warning("the snapshot of %s is ignored, because it can't be used: %s", stream, cause_of(error))
@@ -177,14 +176,14 @@ def read_behind(decision: Decision, stream: str, made: dict[str, Any]) -> Operat
     Returns None, or raises a conflict, unless the events that the snapshot was made of are still the same.
 
     A restore reuses versions, so ids are compared. A copy of a store keeps the ids, but the token says nothing about
-    its erasures, so positions are compared too. The snapshots of 0.5.0 have none."""
+    its erasures, so positions are compared too."""
     version, token = made.get("version"), made.get("token")
     if not isinstance(version, int) or version < 0 or not isinstance(token, str) or not token.isascii() or not token:
         return None
     read = yield from decision.read_guarded(stream, version - 1 if version else None)
     if not read.events or (read.events[0].id, read.state.get(b"first")) != (made.get("event_id"), made.get("first")):
         return None
-    if "position" in made and made["position"] != str(read.events[0].position):
+    if made.get("position") != str(read.events[0].position):
         return None
     # A commit without events only checks the token, and raises a conflict if something was erased.
     check = Commit(tokens={stream: token.encode()})
@@ -215,7 +214,7 @@ def store(decision: Decision, home: str, cache: Cache, state: object, read: Read
         snapshot = NewEvent(home, "Snapshot", payload, metadata=made)
         commit = Commit([snapshot], tokens={last.stream: read.token}, retries=False)
         yield from commit.send(session, optional_deadline(session, decision.deadline))
-    except (ConflictError, UnavailableError, UnknownOutcomeError, UnsupportedError):
+    except (ConflictError, UnavailableError, UnknownOutcomeError):
         pass
     except Exception as error:
         logger.warning("the snapshot of %s isn't stored: %s", last.stream, cause_of(error))

@@ -1,8 +1,7 @@
 """Creates or configures a consumer group, and decodes the events that the group delivers.
 
 A worker calls `create` before its first fetch. It never changes a group's filter, because the group's other workers
-would acknowledge events that they don't know. So it refuses to start if that filter skips events that it asks for. The
-events arrive as rows of fields or, from an older server, as plain Redis entries.
+would acknowledge events that they don't know. So it refuses to start if that filter skips events that it asks for.
 
 A group's key is one stream, or begins with `$` and spans many, as `$all` does. Such a group is stored in parts, one in
 each bucket (shard). A row has the columns version, position, type, payload, metadata, tags, id and timestamp, and then
@@ -12,7 +11,6 @@ import shlex
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from . import older
 from .covering import covers, widened
 from .effects import Operation
 from .errors import RefusedError
@@ -29,30 +27,28 @@ class DeliveredEvent(Event):
     """An event from a group. A plain Redis entry's fields `payload`, `metadata` and `tags` become the event's.
 
     An event has the type `$entry` if a Redis client appended it without a type. Its stored payload then encodes all its
-    fields. `strings` has their names and values if the server has sent them as an entry, and is otherwise None."""
+    fields."""
 
     __slots__ = "_deliveries", "_strings"
 
-    def __init__(self, row: list[Any], stream: str | None, strings: list[bytes] | None, deliveries: int = 0) -> None:
+    def __init__(self, row: list[Any], stream: str | None, deliveries: int) -> None:
         super().__init__(row, stream)
-        if strings is None and self.type == "$entry":
-            strings = super()._entry_strings()
-            row[3:6] = (as_map(strings).get(name, b"") for name in (b"payload", b"metadata", b"tags"))
-        self._strings, self._deliveries = strings or [], deliveries
+        self._strings, self._deliveries = list[bytes](), deliveries
+        if self.type == "$entry":
+            self._strings = super()._entry_strings()
+            row[3:6] = (as_map(self._strings).get(name, b"") for name in (b"payload", b"metadata", b"tags"))
 
     def _entry_strings(self) -> list[bytes]:
         return self._strings
 
     @property
     def deliveries(self) -> int:
-        """How often the group has delivered the event, this time included. 0 if that isn't known."""
+        """How often the group has delivered the event, this time included."""
         return self._deliveries
 
 
 class Delivery(NamedTuple):
-    """An event with its ticket, which the server accepts only while this delivery has the event.
-
-    A server without tickets sends the entry's bare id instead."""
+    """An event with its ticket, which the server accepts only while this delivery has the event."""
 
     ticket: bytes
     event: Event
@@ -62,19 +58,11 @@ class Delivery(NamedTuple):
         """The event's id in the group."""
         return self.ticket.partition(b"@")[0]
 
-    @property
-    def is_older(self) -> bool:
-        """Tells whether the ticket is a bare id, from a server without tickets."""
-        return self.entry == self.ticket
-
 
 def delivery_of(key: str, reply: list[Any]) -> Delivery:
-    """Decodes one element of XREADGROUP's reply. Without the option FIELDS, it is a pair of an id and strings."""
-    # `older.delivered` turns the pair into a row, the stream's name and the entry's own strings.
-    if len(reply) == 2:
-        return Delivery(reply[0], DeliveredEvent(*older.delivered(key, *reply)))
-    # The element is a ticket, the count of deliveries, and a row. Under a `$` key, the row names the stream.
-    return Delivery(reply[0], DeliveredEvent(reply[2], None if key.startswith("$") else key, None, reply[1]))
+    """Decodes one element of XREADGROUP's reply. Under a `$` key, the row names the stream."""
+    ticket, deliveries, row = reply
+    return Delivery(ticket, DeliveredEvent(row, None if key.startswith("$") else key, deliveries))
 
 
 class Terms(NamedTuple):

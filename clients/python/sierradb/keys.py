@@ -13,8 +13,6 @@ NAMESPACE = UUID("219bd637-e279-53e9-9e2b-eabe5d9120cc")
 NAMESPACE_BYTES = NAMESPACE.bytes
 EXPLICIT = re.compile(r"\{([0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12})\}(?=.)", re.DOTALL)
 NAME_BYTES_MAX = 255
-# An event's id has these bits of its partition key, and the version and the variant of RFC 9562.
-PARTITION_BITS, VERSION_BITS, VERSION_8 = 0xFFFF << 46, 0xF << 76 | 3 << 62, 8 << 76 | 2 << 62
 HASH_TAG = re.compile(r"[^{]*\{([^}]+)\}")
 
 
@@ -45,20 +43,6 @@ def key_of(stream: str) -> UUID:
     """Returns the stream's partition key, whether it is derived or stated as in `{UUID}name`."""
     explicit = EXPLICIT.match(stream)
     return UUID(explicit[1]) if explicit else derived_key(stream)
-
-
-def keyed_id(stream: str, producer: bytes, token: bytes) -> UUID | None:
-    """Returns the event id that the server derives for `XADD stream IDMP producer token`.
-
-    An empty producer gives the id for `IDEMPOTENCY_KEY token`. Returns None if one of the texts is too long for the
-    server. The id is a SHA-1 of the key, the three texts with their lengths, and four zero bytes. It keeps the key's
-    partition bits, so that the server can find the event by its id."""
-    key, texts = key_of(stream), (encode(bare_name(stream)), producer, token)
-    if any(len(text) > NAME_BYTES_MAX for text in texts):
-        return None
-    named = key.bytes + b"".join(bytes([len(text)]) + text for text in texts) + bytes(4)
-    number = int.from_bytes(hashlib.sha1(named, usedforsecurity=False).digest()[:16])
-    return UUID(int=number & ~(PARTITION_BITS | VERSION_BITS) | key.int & PARTITION_BITS | VERSION_8)
 
 
 def partition_of(stream: str, partition_count: int) -> int:

@@ -23,7 +23,7 @@ from .keys import decode, full_name
 from .personal import Personal
 from .unsealing import WITHOUT_SECRETS, UnreadableError, Unsealer
 
-Word = bytes | str | int
+type Word = bytes | str | int
 # The columns of an event's row in a reply, which Event reads by index. A read of a single stream has only the first
 # eight. Either kind of row may end with `due`, which makes its length odd.
 FIELDS = (
@@ -68,7 +68,7 @@ class NewEvent:
     due: timedelta | datetime | None = None
 
     def options(self) -> list[Word]:
-        """Returns the event's options as XADD and EAPPEND take them."""
+        """Returns the event's options as ECOMMIT takes them, after the word "payload"."""
         words: list[Word] = ["payload", to_bytes(self.payload)]
         if self.metadata is not None:
             words += "metadata", to_bytes(self.metadata)
@@ -106,7 +106,7 @@ class Event:
         self._row, self._stream = row, stream
 
     @classmethod
-    def of(cls, event: NewEvent, version: int = 0, position: int = 0) -> "Event":
+    def of(cls, event: NewEvent, version: int = 0, position: int = 0) -> Event:
         """Makes an event for tests, as if it had been stored in 1970. Its boxes are only numbers, and need no key."""
         draft = draft_of(event.payload, event.metadata)
         values = [text for _, text in draft.values()]
@@ -133,7 +133,7 @@ class Event:
 
     @property
     def position(self) -> int:
-        """The event's place in the global order. It is 0 if a group of a server before 0.5.0 has delivered it."""
+        """The event's place in the global order."""
         return int(self._row[1])
 
     @property
@@ -273,7 +273,7 @@ class Query:
     match: Sequence[str] = ()
     # Its key may differ from that of all appended events, although it then never matches any of them.
     elsewhere: bool = False
-    others: tuple["Query", ...] = ()
+    others: tuple[Query, ...] = ()
 
     def __or__(self, other: Self) -> Self:
         if (other.key, list(other.match)) != (self.key, list(self.match)):
@@ -281,7 +281,7 @@ class Query:
         return replace(self, others=(*self.others, other, *other.others))
 
     def words(self) -> list[Word]:
-        """Returns the query as EQUERY and EUNLESS take it. An alternative without types and tags matches everything."""
+        """Returns the query as EQUERY and UNLESS take it. An alternative without types and tags matches everything."""
         alternatives: list[Query] = [self, *self.others]
         if isinstance(self.match, str) or any(isinstance(item.types, str) for item in alternatives):
             raise TypeError("expected a list for `types` and `match`, not a string")
@@ -349,14 +349,19 @@ class Erasure(NamedTuple):
     position: int
 
     @property
+    def below(self) -> int:
+        """All versions below this one are erased, as after the erasure of a whole stream. `versions` has them too."""
+        versions = self.versions
+        return len(versions) if isinstance(versions, range) and versions == range(len(versions)) else 0
+
+    @property
     def ranges(self) -> list[tuple[str, int, int]]:
         """The stream, the first and the last version of each run of erased versions. A whole stream is one run.
 
         They are the parameters of `executemany` for `… WHERE stream = ? AND version BETWEEN ? AND ?`."""
-        versions = self.versions
-        if isinstance(versions, range) and versions and versions.step == 1:
-            return [(self.stream, versions[0], versions[-1])]
-        listed = set(versions)
+        if self.below:
+            return [(self.stream, 0, self.below - 1)]
+        listed = set(self.versions)
         firsts = sorted(version for version in listed if version - 1 not in listed)
         lasts = sorted(version for version in listed if version + 1 not in listed)
         return [(self.stream, first, last) for first, last in zip(firsts, lasts, strict=True)]

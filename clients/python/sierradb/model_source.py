@@ -3,8 +3,8 @@
 For a model that forgets, each page's items end with the subjects that were forgotten within that page.
 
 A model's source is an ordered key, such as `$all`, with a filter. Each request names a full checkpoint, which the
-server refuses with RESTORED if it may lack events before it. There is no older path, so a server without checkpoints
-refuses the model. The methods are generators, whose driver does the I/O."""
+server refuses with RESTORED if it may lack events before it. The methods are generators, whose driver does the
+I/O."""
 
 import hashlib
 from collections.abc import Container
@@ -19,7 +19,7 @@ from .projecting import forgettings_of, items_of
 from .reading import ALL_FIELDS
 from .session import Session
 
-Item = Event | Erasure | Forgetting
+type Item = Event | Erasure | Forgetting
 
 
 class Page(NamedTuple):
@@ -64,4 +64,4 @@ class Source:
 
     def _scan(self, after: str, end: Word, *options: Word, **how: Any) -> Operation[dict[bytes, Any]]:
         words = "ESCAN", self._key, "-", end, "AFTER", after, "DELETIONS", *options, *self._filter.words, *ALL_FIELDS
-        return as_map((yield from self.session.ask(*words, feature="checkpoints", has_older_path=False, **how)))
+        return as_map((yield from self.session.ask(*words, **how)))

@@ -11,7 +11,6 @@ index. A stream's bucket is its partition modulo the number of buckets. A name t
 bucket. The methods that ask a node are generators, whose driver carries out each Send."""
 
 import math
-import ssl
 import time
 from collections.abc import Iterable, Sequence
 from typing import Any
@@ -27,7 +26,7 @@ from .keys import partition_of
 # A URL overrides these.
 DEFAULT_OPTIONS = {"port": 9090, "socket_connect_timeout": 2.0, "socket_timeout": 5.0, "max_connections": 64}
 FIXED_OPTIONS = {"protocol": 2, "decode_responses": False, "encoding_errors": "surrogateescape"}
-LIBRARY, VERSION = "sierradb-python", "0.3.0"
+LIBRARY, VERSION = "sierradb-python", "0.4.0"
 TABLE_S = 5.0
 # In a cluster, a call doesn't need the node that it asks for the table, and bears only this much of its silence.
 ASK_S = 1.0
@@ -40,16 +39,8 @@ def as_map(reply: list[Any]) -> dict[bytes, Any]:
 
 
 def boot_of(table: dict[bytes, Any]) -> int:
-    """Returns the boot id of the node that has sent this reply to ELEADER, or 0 if the reply has none."""
-    return int(table[b"boots"][table[b"node"]]) if b"boots" in table else 0
-
-
-def identity() -> dict[str, Any]:
-    """Returns the options by which CLIENT LIST shows this library. redis-py has renamed them."""
-    driver_info = getattr(redis, "DriverInfo", None)
-    if driver_info is None:
-        return {"lib_name": LIBRARY, "lib_version": VERSION}
-    return {"driver_info": driver_info(name=LIBRARY, lib_version=VERSION)}
+    """Returns the boot id of the node that has sent this reply to ELEADER, or 0 for an empty table."""
+    return int(table[b"boots"][table[b"node"]]) if table else 0
 
 
 def parse_host(url: str, defaults: dict[str, Any]) -> Host:
@@ -60,9 +51,7 @@ def parse_host(url: str, defaults: dict[str, Any]) -> Host:
         parts = urlsplit(url)
         options = DEFAULT_OPTIONS | defaults | parse_url(url) | FIXED_OPTIONS
         if not options.keys() & {"lib_name", "lib_version", "driver_info"}:
-            options |= identity()
-        if parts.scheme == "rediss" and options.get("ssl_cert_reqs", "required") not in (None, "none", ssl.CERT_NONE):
-            options.setdefault("ssl_check_hostname", True)  # redis-py 5 would accept any host's certificate
+            options["driver_info"] = redis.DriverInfo(name=LIBRARY, lib_version=VERSION)  # for CLIENT LIST
         pool = redis.ConnectionPool(**options)
         pool.connection_class(**pool.connection_kwargs)  # rejects unknown options
     except (ValueError, TypeError, redis.RedisError) as error:
@@ -190,7 +179,7 @@ class Nodes:
         return next(free, None)
 
     def _ask(self, node: Node, until: float) -> Operation[dict[bytes, Any]]:
-        """Returns a node's reply to ELEADER. The map is empty if the node fails, is too old, or denies permission."""
+        """Returns a node's reply to ELEADER. The map is empty if the node fails, or denies permission."""
         silence_s = ASK_S if len(self._table.get(b"boots", ())) > 1 else math.inf
         until = (time.monotonic() + until) / 2  # a silent node must leave time for the request itself
         try:

@@ -6,7 +6,7 @@ log an outage and try again until they are stopped.
 
 A projection reads many streams in their global order, together with the erasures that the server's deletion log
 records. Its checkpoint is a position in that order. A full checkpoint adds the id of the store's history, by which the
-server notices a restore. The older path serves a server without full checkpoints.
+server notices a restore.
 
 An erasure removes events' content for good, so a read model must drop what it took from them. The methods that
 communicate are generators, whose driver does the I/O. A loop's `goes_on` turns False when the caller or the client
@@ -17,10 +17,10 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from . import older
 from .effects import Operation, Sleep
-from .errors import UnavailableError, UnsupportedError
+from .errors import UnavailableError
 from .filters import Filter
+from .keys import bare_name
 from .loops import Stop
 from .model import Batch, Erasure, Event, Forgetting, Word
 from .nodes import as_map
@@ -73,9 +73,18 @@ def items_of(rows: list[Event], key: str, conditions: Filter, *, erasures: bool 
         if row._row[8] != b"$deletions":  # `stream` would derive a partition key
             items.append(row)
         elif erasures:
-            in_key = (erasure for erasure in erasures_in(row) if older.may_have(key, erasure.stream))
+            in_key = (erasure for erasure in erasures_in(row) if may_have(key, erasure.stream))
             items += (erasure for erasure in in_key if conditions.may_have(erasure.stream))
     return items
+
+
+def may_have(key: str, stream: str) -> bool:
+    """Tells whether a projection of `key` may have had events of this stream.
+
+    Only a category `$ce-NAME`, the streams that begin with NAME and a - or :, can be ruled out, because nothing tells
+    the type or the tags that an erased event had."""
+    category = key.removeprefix("$ce-")
+    return category == key or bare_name(stream).startswith((category + "-", category + ":"))
 
 
 def erasures_in(record: Event) -> Iterator[Erasure]:
@@ -199,56 +208,21 @@ class Projection:
         return None
 
     def _read(self, count: int, *block: Word) -> Operation[Batch]:
-        """Reads one page. If the server refuses checkpoints, the session notes that, and the call to itself takes the
-        older path. That path has no full checkpoints, whole transactions or filters."""
-        session, options = self._session, self._options
+        """Reads one page."""
+        session, options, after = self._session, self._options, self._checkpoint
         forgets = session.secrets is not None
-        has_older_path = "@" not in self._checkpoint and not options.whole_transactions and not self._filter.words
-        if has_older_path and not session.offers("checkpoints"):
-            rows, last, has_more = yield from older.read_page(
-                session, self._key, int(self._checkpoint), block, erasures=options.erasures or forgets
-            )
-            return self._batch_of(rows, forgettings_in(rows) if forgets else [], str(last), has_more=has_more)
-        words: list[Word] = [
-            "ESCAN",
-            self._key,
-            "-",
-            "+",
-            "AFTER",
-            self._checkpoint,
-            "COUNT",
-            count,
-            *block,
-            *self._filter.words,
-            *ALL_FIELDS,
-        ]
+        words: list[Word] = ["ESCAN", self._key, "-", "+", "AFTER", after, "COUNT", count, *block]
+        words += *self._filter.words, *ALL_FIELDS
         words += ["DELETIONS"] * (options.erasures or (forgets and not lacks_keys(self._key)))
         words += ["WHOLE"] * options.whole_transactions
         words += ("READER", options.name) if options.name else ()
-        try:
-            deadline = None if block else session.deadline()
-            [reply] = yield from session.request(
-                [words],
-                deadline=deadline,
-                is_pooled=not block,
-                feature="checkpoints",
-                has_older_path=has_older_path,
-                retries=self._goes_on,
-            )
-        except UnsupportedError:
-            if not has_older_path:
-                raise
-            return (yield from self._read(count, *block))
-        page = as_map(reply)
+        deadline = None if block else session.deadline()
+        page = as_map((yield from session.ask(*words, deadline=deadline, is_pooled=not block, retries=self._goes_on)))
         rows, end, forgotten = list(map(Event, page[b"events"])), page[b"checkpoint"].decode(), list[Forgetting]()
         if forgets:
-            after = self._checkpoint
             forgotten = yield from forgettings_of(session, self._key, rows, after, end, retries=self._goes_on)
             yield from open_events(session, rows, retries=self._goes_on)
-        return self._batch_of(rows, forgotten, end, has_more=page[b"has_more"])
-
-    def _batch_of(self, rows: list[Event], forgotten: list[Forgetting], checkpoint: str, *, has_more: bool) -> Batch:
-        items = items_of(rows, self._key, self._filter, erasures=self._options.erasures)
-        batch = Batch(items, position_of(checkpoint), not has_more)
-        batch.full_checkpoint, batch.forgotten = checkpoint, [one.subject for one in forgotten]
+        items = items_of(rows, self._key, self._filter, erasures=options.erasures)
+        batch = Batch(items, position_of(end), not page[b"has_more"])
+        batch.full_checkpoint, batch.forgotten = end, [one.subject for one in forgotten]
         return batch

@@ -16,7 +16,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from concurrent import futures
 from typing import Any, TypedDict, Unpack
 
-from .effects import Operation, T
+from .effects import Operation
 from .errors import MisuseError
 from .filters import Filter
 from .loops import Stop
@@ -136,7 +136,7 @@ class ReadModel:
         """Makes the instances rebuild the tables in place: they run `setup` again, and begin at the first event."""
         self._use(self._definition.watcher.reset)
 
-    def _use(self, operation: Callable[..., Operation[T]], *arguments: Any) -> T:
+    def _use[T](self, operation: Callable[..., Operation[T]], *arguments: Any) -> T:
         table = self._definition.table()
         try:
             return self._run(operation(table, *arguments))  # type: ignore[no-any-return]
@@ -196,7 +196,7 @@ class AsyncReadModel:
         """Makes the instances rebuild the tables in place."""
         await self._use(self._definition.watcher.reset)
 
-    async def _use(self, operation: Callable[..., Operation[T]], *arguments: Any) -> T:
+    async def _use[T](self, operation: Callable[..., Operation[T]], *arguments: Any) -> T:
         table = self._definition.table()
         try:
             return await self._run(operation(table, *arguments))  # type: ignore[no-any-return]

@@ -48,7 +48,6 @@ class Cursor:
         linearizable: bool = True,
         deadline: float | None = None,
         with_state: bool = False,
-        has_older_path: bool = True,
         opens: bool = True,
     ) -> None:
         """Without a `deadline`, each page has its own.
@@ -61,16 +60,16 @@ class Cursor:
             after = int(after)
         self.source, self.last, self.backwards, self.left = source, after, backwards, limit
         self._is_linearizable, self._deadline = linearizable, deadline
-        self._has_older_path, self._opens = has_older_path, opens
+        self._opens = opens
         self._state_words = () if not with_state else ("STATE",) if linearizable else ("STATE", "CONSISTENCY", "NODE")
         self.state: dict[bytes, Any] = {}
         self.has_more = limit != 0 and not (backwards and after == 0)
 
-    def page(self, session: Session, *options: Word, end: Word = "+") -> Operation[list[Event]]:
+    def page(self, session: Session, *options: Word) -> Operation[list[Event]]:
         """Reads the next page, which may be empty although more follows.
 
         A query's reply has the `position` that it has reached. That of a `$` source has `next`, the first position that
-        it hasn't covered. `options` and `end` apply only to a `$` source."""
+        it hasn't covered. `options` apply only to a `$` source."""
         source, count = self.source, min(self.left or PAGE_EVENTS, PAGE_EVENTS)
         step = -1 if self.backwards else 1
         start = ("+" if self.backwards else "-") if self.last is None else self.last + step
@@ -81,8 +80,8 @@ class Cursor:
             events = list(map(Event, reply[b"events"]))
             self.last = int(reply[b"position"] or 0)
         elif source[:1] == "$":
-            words = (source, start, "-" if self.backwards else end, "COUNT", count, *options, *ALL_FIELDS)
-            reply = yield from self._ask(session, ("ESCAN", *words), None, blocks="BLOCK" in options)
+            words = (source, start, "-" if self.backwards else "+", "COUNT", count, *options, *ALL_FIELDS)
+            reply = yield from self._ask(session, ("ESCAN", *words), None)
             events = list(map(Event, reply[b"events"]))
             self.last = max(int(reply[b"next"]) - step, 0) if reply[b"next"] else self.last
         else:
@@ -96,32 +95,22 @@ class Cursor:
         self.has_more = bool(reply[b"has_more"]) and self.left != 0
         return events
 
-    def _ask(
-        self, session: Session, command: Command, stream: str | None, *, blocks: bool = False
-    ) -> Operation[dict[bytes, Any]]:
-        deadline = None if blocks else self._deadline or session.deadline()
-        # A server without ECOMMIT refuses STATE too, so both count as one feature. CONSISTENCY NODE allows stale data.
-        if self._state_words:
-            [reply] = yield from session.request(
-                [command],
-                stream,
-                deadline=deadline,
-                feature="commits",
-                has_older_path=self._has_older_path,
-            )
-            page = as_map(reply)
+    def _ask(self, session: Session, command: Command, stream: str | None) -> Operation[dict[bytes, Any]]:
+        deadline = self._deadline or session.deadline()
+        if self._state_words:  # CONSISTENCY NODE among them allows stale data
+            page = as_map((yield from session.ask(*command, stream=stream, deadline=deadline)))
             self.state = self.state or page
             return page
         if self._is_linearizable:
-            [reply] = yield from session.request([command], stream, deadline=deadline, is_pooled=not blocks)
+            [reply] = yield from session.request([command], stream, deadline=deadline)
         else:
             # Connections are linearizable by default, so the pipeline switches that off and on again.
             _, reply, _ = yield from session.request([AT_NODE, command, LINEARIZABLE], stream, deadline=deadline)
         return as_map(reply)
 
-    def rest(self, session: Session, *options: Word, end: Word = "+") -> Operation[list[Event]]:
+    def rest(self, session: Session, *options: Word) -> Operation[list[Event]]:
         """Reads all remaining pages, and returns their events."""
         events: list[Event] = []
         while self.has_more:
-            events += yield from self.page(session, *options, end=end)
+            events += yield from self.page(session, *options)
         return events

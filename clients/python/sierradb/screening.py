@@ -5,8 +5,7 @@ a mapper has made of a Personal is refused. A copy of a value and a Personal wit
 users' data can look the same. No message quotes the event."""
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
-from urllib.parse import unquote_to_bytes
+from collections.abc import Iterator, Sequence
 
 from .errors import MisuseError
 from .forms import Draft, Form, forms_in, has_escapes
@@ -47,16 +46,6 @@ def screen(commit: Sequence[tuple[NewEvent, Draft]]) -> Iterator[str]:
                 f"{event.type} seems to have a Personal that was turned into a string, so its value is lost or stored "
                 "plain: put the Personal itself into the payload, and build a new one from its `value`"
             )
-
-
-def screen_marker(marker: str, drafts: Iterable[Draft]) -> Iterator[str]:
-    """Yields the warning about a command's marker, a stream whose name has the command's id."""
-    name = unquote_to_bytes(marker).lower()
-    if any(text in name for draft in drafts for text, _ in strings_in(draft)):
-        yield (
-            "a command's id has a copy of a personal value, and is stored plain, so `forget` won't reach it: use a "
-            "random id"
-        )
 
 
 def checked_outside(event: NewEvent, draft: Draft) -> bytes:

@@ -13,7 +13,7 @@ from .errors import MisuseError
 from .forms import MARK_BYTES, draft_of, may_have_forms
 from .model import NewEvent, UnwrappedEvent, Word, to_bytes
 from .personal import Tally
-from .screening import needs_screening, screen, screen_marker
+from .screening import needs_screening, screen
 from .session import Session
 from .subjects import check_remembered, keys_for_writing
 
@@ -36,12 +36,6 @@ class Sealer:
         self._keys: dict[str, Key] = {}
         for warning in screen(self._drafts) if session.secrets else ():
             session.warn_once(warning)
-
-    def add_marker(self, session: Session, event: NewEvent) -> None:
-        """Adds the event that records a command's id, which has no personal field."""
-        for warning in screen_marker(event.stream, (draft for _, draft in self._drafts)):
-            session.warn_once(warning)
-        self._drafts.append((event, draft_of(event.payload, event.metadata)))
 
     def fetch_keys(self, session: Session, deadline: float | None) -> Operation[None]:
         """Gets the keys of the subjects that have a value. Raises ForgottenError if one of them is forgotten.

@@ -11,7 +11,6 @@ connections. WRONGVER, a failed condition, becomes a ConflictError."""
 import logging
 import math
 import random
-import re
 import ssl
 import time
 from collections.abc import Callable, Sequence
@@ -23,15 +22,7 @@ from .addresses import Node
 from .cipher import Secrets
 from .discretion import DiscreetHooks, log_failure
 from .effects import Command, Gate, NotSentError, Operation, Send, Sleep
-from .errors import (
-    ConflictError,
-    Error,
-    RefusedError,
-    RestoredError,
-    UnavailableError,
-    UnknownOutcomeError,
-    UnsupportedError,
-)
+from .errors import ConflictError, Error, RefusedError, RestoredError, UnavailableError, UnknownOutcomeError
 from .hooks import Hooks
 from .loops import Loops
 from .model import to_bytes
@@ -65,14 +56,6 @@ NOTHING_STORED = "nothing was stored"
 FINAL = {"WRONGVER", "INVALIDARG", "MAXSIZE", "EXISTS"}
 # These codes only need to be recognised. Any unlisted one is reported as ERR.
 OTHER = {"NOTFOUND", "READERR", "DENIED", "NOGROUP", "BUSYGROUP", "CROSSSLOT", "RESTORED"}
-# Matches how a server before 0.5.0 refuses a newer feature, and how any server refuses a user who may not run it.
-UNSUPPORTED = re.compile(
-    r"unknown command|unexpected string '(STATE|AFTER)'|syntax error$|.* no permissions to run the 'e(commit|erase)'"
-)
-# After such a refusal, callers take the older path, their fallback without the feature, for this long.
-OLDER_S = 60.0
-# Some features are named after the application's streams, so all refusals are forgotten at this many.
-LACKS_MAX = 1000
 # Once a node has answered a ping, each further one gets only this long.
 FURTHER_PING_S = 2.0
 TLS_MISTAKES = ssl.SSLCertVerificationError, FileNotFoundError, IsADirectoryError
@@ -159,9 +142,9 @@ class Session:
         self.secrets = None if secrets is None else Secrets(secrets)
         self.is_discreet = bool(self.secrets)  # it reports no message of a foreign exception
         self.hooks = DiscreetHooks(hooks) if hooks and self.is_discreet else hooks or Hooks()
-        self._lacking: dict[str, float] = {}  # until when
         self._warnings: set[str] = set()
         self.tag_erasures: dict[str, dict[str, bool]] = {}  # by tag, the progress of an `erase_tag` that has failed
+        self.refused_markers: dict[str | None, float] = {}  # by category, until when they aren't asked for
         self.loops, self.places = Loops(), Places(nodes)
 
     def queues(self) -> Queues:
@@ -178,17 +161,6 @@ class Session:
         """Logs an error with as much of its traceback as this client may show."""
         log_failure(error, text, *arguments, is_discreet=self.is_discreet)
 
-    def offers(self, feature: str) -> bool:
-        """Tells whether to try a feature: True unless the server has refused it in the last OLDER_S."""
-        until = self._lacking.get(feature)
-        return until is None or time.monotonic() >= until
-
-    def note_lack(self, feature: str) -> None:
-        """Records that the server has refused a feature."""
-        if len(self._lacking) >= LACKS_MAX:
-            self._lacking = {}
-        self._lacking[feature] = time.monotonic() + OLDER_S
-
     def deadline(self) -> float:
         """Returns the deadline of an operation that begins now."""
         return time.monotonic() + self.timeout_s
@@ -200,13 +172,10 @@ class Session:
         *,
         writes: bool = False,
         deadline: float | None = None,
-        then: Callable[[list[Any]], Sequence[Command]] | None = None,
         judge: Callable[[list[Any]], list[Any]] = check,
         is_pooled: bool = True,
         is_raw: bool = False,
         on_doubt: Callable[[], None] | None = None,
-        feature: str | None = None,
-        has_older_path: bool = True,
         retries: Callable[[], bool] = lambda: True,
         streams: Callable[[], Sequence[str]] | None = None,
         gate: Gate | None = None,
@@ -217,10 +186,7 @@ class Session:
         blocks isn't pooled: it counts for no limit of connections. `on_doubt` hears of each try without an outcome.
         `judge` turns the replies into the result, or raises one of their errors. Raw commands are the application's.
         `retries` is asked before each retry. `streams` lists all that the commands involve, beyond `stream`. Each try
-        must first pass the `gate`.
-
-        If the server lacks the `feature` that the commands use, UnsupportedError is raised, but never once they may
-        have taken effect. Unless the caller `has_older_path`, it waits for a cluster that is being upgraded."""
+        must first pass the `gate`."""
         until = deadline + min(GRACE * self.timeout_s, GRACE_S_MAX) if deadline and self.timeout_s else math.inf
         deadline = deadline or self.deadline()
         pause_s, is_in_doubt, unreached, shutdowns = PAUSE_S_MIN, False, Unreached(), self.loops.cutoffs_passed()
@@ -232,7 +198,7 @@ class Session:
                 if place.is_refused or time.monotonic() >= until:
                     why = "all of max_connections are in use" if place.is_refused else "no time was left"
                     raise self._give_up(RefusedError("CONNECTION", why, node.address), is_in_doubt=is_in_doubt)
-                replies = judge((yield Send(node, commands, then, until, gate=gate)))
+                replies = judge((yield Send(node, commands, until, gate=gate)))
             except NotSentError as error:
                 refusal = refusal_of_unsent(error, node)
                 has_next_address = refusal.code in UNREACHED and unreached.add(node, refusal)
@@ -257,11 +223,6 @@ class Session:
             if refusal.code == "WRONGVER":
                 raise ConflictError(refusal.text)
             is_temporary = refusal.code in NOT_DONE or refusal.code in PERHAPS_DONE
-            # UPGRADE means that some node is too old for the feature. A write in doubt must not change its path.
-            if feature and (UNSUPPORTED.match(refusal.text) or (refusal.code == "UPGRADE" and has_older_path)):
-                if not is_in_doubt:
-                    raise self._unsupported(feature, refusal)
-                is_temporary = True
             if refusal.code in UNREACHED:
                 rejection = unreached.rejection(self.nodes)
                 refusal, is_temporary = rejection or refusal, not rejection
@@ -277,12 +238,6 @@ class Session:
             if not is_temporary or not retries() or is_late:
                 raise self._give_up(refusal, is_in_doubt=is_in_doubt)
             pause_s = min(2 * pause_s, PAUSE_S_MAX)
-
-    def _unsupported(self, feature: str, refusal: RefusedError) -> UnsupportedError:
-        self.note_lack(feature)
-        if refusal.code == "NOPERM":
-            return UnsupportedError(*refusal.args)
-        return UnsupportedError("UPGRADE", f"this needs SierraDB 0.5.0 on all nodes: {refusal.text}", refusal.address)
 
     def _give_up(self, refusal: RefusedError, *, is_in_doubt: bool) -> Error:
         last = f"The last error, from {refusal.address}: {refusal.text}"

@@ -7,7 +7,7 @@ pipeline. A subject is forgotten only if the store says so. A key that can't be 
 import json
 from collections.abc import Iterable, Mapping
 from enum import Enum
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple
 
 from .cipher import Key, Secrets
 from .effects import Command, Operation
@@ -35,7 +35,7 @@ class Lack(NamedTuple):
     reason: str
 
 
-Found: TypeAlias = Key | Lack | Literal[Gone.FORGOTTEN]
+type Found = Key | Lack | Literal[Gone.FORGOTTEN]
 TRIMMED = Lack("is trimmed: exempt sealkey-* from `deletion.rules`, and restore it")
 LOCKED = Lack("opens with none of this client's `secrets`: add the one that made it")
 MISSING = Lack("doesn't exist: the event may have been copied without it")
@@ -109,9 +109,7 @@ def ask(session: Session, commands: Iterable[Command], tolerated: set[str], **ho
         streams = [str(command[1]) for command in part]
         options: dict[str, Any] = how | {"deadline": how.get("deadline") or session.deadline(), "streams": streams.copy}
         try:
-            replies += yield from session.request(
-                part, streams[0], judge=judge, feature="commits", has_older_path=False, **options
-            )
+            replies += yield from session.request(part, streams[0], judge=judge, **options)
         except UnavailableError as error:
             raise KeysUnavailableError(*error.args) from error.__cause__
     return replies

@@ -75,13 +75,13 @@ class Given:
 
 
 class GivenDecision(Decision):
-    """A decision that reads from a list.
+    """A decision that reads from a list, and sends nothing."""
 
-    `is_older`, which stands for a server without support for snapshots, turns those off, so it sends nothing."""
+    uses_snapshots = False
 
     def __init__(self, events: list[Event]) -> None:
         super().__init__(Session(Nodes(["redis://localhost"], {}, routes=False), 0))
-        self._events, self.is_older = events, True
+        self._events = events
 
     def _read_in_turn(self, source: str | Query, after: int | None) -> Operation[Read]:
         """Replaces the one method that would read from the server. The Read has only its events: the point up to which

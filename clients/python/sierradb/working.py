@@ -1,11 +1,10 @@
 """Runs a consumer group's worker, which acknowledges each event in the commit that stores its handler's new events.
 
 The server leases each delivered event to the worker. A ticket identifies that delivery, and the commit fails once it is
-no longer valid. An older server has no tickets (`is_older`). Events with the same ordering key run one at a time. To
-give an event back is to release it without a failure. A stray is an event that is pending under this worker's name
-although the worker doesn't hold it. The methods are generators of effects, which run in threads or in tasks. A Call
-runs the handler, whose reads a Decision turns into guards of the commit. The Consumer sends the group's commands, and
-the Backlog has the waiting and the running events.
+no longer valid. Events with the same ordering key run one at a time. To give an event back is to release it without a
+failure. A stray is an event that is pending under this worker's name although the worker doesn't hold it. The methods
+are generators of effects, which run in threads or in tasks. A Call runs the handler, whose reads a Decision turns into
+guards of the commit. The Consumer sends the group's commands, and the Backlog has the waiting and the running events.
 
 A worker is one consumer. `serve` runs once for each concurrent handler, and whichever finds nothing to begin fetches
 for all. `keep`, `watch` and `finish` run beside them. A worker holds an event only while it is about to handle it:
@@ -39,7 +38,6 @@ from .errors import (
     RetryLater,
     UnavailableError,
     UnknownOutcomeError,
-    UnsupportedError,
 )
 from .filter_watch import CHECK_S, PAUSE_S
 from .groups import Delivery, Terms
@@ -274,8 +272,7 @@ class Worker:
         """Renews all leases, and forgets the waiting events that have gone to other workers."""
         with self._lock:
             held, asked_at = self._backlog.all(), time.monotonic()
-        may_be_lost = any(one.leased_until <= asked_at for one in held)
-        own = yield from self._consumer.renew([one.delivery for one in held], may_be_lost=may_be_lost)
+        own = yield from self._consumer.renew([one.delivery for one in held])
         with self._lock:
             for one in held:
                 one.is_lost = one.delivery.entry not in own
@@ -283,11 +280,8 @@ class Worker:
             self._backlog.take_waiting(one for one in held if one.is_lost)
 
     def _give_back(self, held: Sequence[Held], deadline: float | None = None) -> Operation[None]:
-        """Gives events back, but none without a ticket whose lease is over: another worker may have it by now."""
-        own = [one for one in held if not one.delivery.is_older or time.monotonic() < one.leased_until]
-        self._consumer.may_have_strays |= len(own) < len(held)
         try:
-            yield from self._consumer.give_back([one.delivery.ticket for one in own], deadline)
+            yield from self._consumer.give_back([one.delivery.ticket for one in held], deadline)
         finally:
             with self._lock:
                 self._leaving.difference_update(held)
@@ -339,7 +333,7 @@ class Worker:
         if is_acknowledged:
             return
         try:
-            if failure and (not held.delivery.is_older or (yield from self._consumer.has(held.delivery))):
+            if failure:
                 yield from self._consumer.fail(held.delivery, failure, deadline)
             yield from self._give_back(later, deadline)
         except UnavailableError:
@@ -355,7 +349,6 @@ class Worker:
         Any conflict can hide that another worker has taken the event over, so the server is asked before each retry."""
         session, delivery, options = self._session, held.delivery, self.options
         decision, deadline = Decision(session), session.deadline()
-        decision.is_older |= delivery.is_older
         decision.goes_on = self.loop.goes_on
         while True:
             if session.secrets is not None and with_sealed_version([delivery.event]):
@@ -370,7 +363,7 @@ class Worker:
             commit = decision.commit_of(with_metadata(events, added))
             commit.ack = self._group.key, self._group.name, delivery.ticket
             try:
-                return (yield from self._commit(commit, delivery, is_older=decision.is_older))
+                return (yield from self._commit(commit, delivery))
             except ConflictError as conflict:
                 if conflict.kind == "ticket" or not (yield from self._consumer.has(delivery)):
                     return False
@@ -384,15 +377,11 @@ class Worker:
         yield from open_events(self._session, [held.delivery.event], retries=self.loop.goes_on)
         held.begun_at = time.monotonic() - spent_s
 
-    def _commit(self, commit: Commit, delivery: Delivery, *, is_older: bool) -> Operation[bool]:
+    def _commit(self, commit: Commit, delivery: Delivery) -> Operation[bool]:
         """Commits and acknowledges. Returns False if a plain XACK finds that this delivery no longer has the event.
 
         Without events, ECOMMIT doesn't tell who has acknowledged, so it is then used only to check guards."""
-        if commit.events:
-            yield from commit.send_by_any_path(self._session, None, is_older=is_older)
+        if commit.events or commit.expected or commit.conditions:
+            yield from commit.send(self._session, None)
             return True
-        if not is_older and (commit.expected or commit.conditions):
-            with contextlib.suppress(UnsupportedError):
-                yield from commit.send(self._session, None)
-                return True
         return (yield from self._consumer.acknowledge(delivery))

@@ -14,7 +14,6 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from sierradb import Batch, Erased, Erasure, Event, Group, NewEvent, Outcome, Personal, Query, Versions, errors
-from sierradb.groups import DeliveredEvent
 from sierradb.model import milliseconds, to_bytes
 
 RECORDS = {kind.__name__: kind for kind in (NewEvent, Query, Group, Erased)}
@@ -50,10 +49,22 @@ class Draft:
     due: timedelta | datetime | None = None
 
 
-class OpenedEvent(DeliveredEvent):
-    """An event with personal fields. Its `data` is the one that the library has given, or raises that one's error."""
+class ReportedEvent(Event):
+    """An event as a library has reported it in this `line`."""
 
     line: dict[str, Any]
+
+    @property
+    def fields(self) -> dict[str, bytes]:
+        return self.line["fields"]
+
+    @property
+    def deliveries(self) -> int:
+        return self.line["deliveries"]
+
+
+class OpenedEvent(ReportedEvent):
+    """An event with personal fields. Its `data` is the one that the library has given, or raises that one's error."""
 
     @property
     def data(self) -> Any:
@@ -131,10 +142,8 @@ def decode(fields):
             row = [fields[name] for name in EVENT_FIELDS]
             row[2], row[5], row[6] = map(to_bytes, (row[2], ",".join(row[5]), row[6]))
             row[8] = row[8] and milliseconds(row[8])
-            strings = [to_bytes(text) for pair in fields["fields"].items() for text in pair]
-            if not {"data", "data_error"} & fields.keys():
-                return DeliveredEvent(row, fields["stream"], strings, fields["deliveries"])
-            event = OpenedEvent(row, fields["stream"], strings, fields["deliveries"])
+            is_opened = {"data", "data_error"} & fields.keys()
+            event = (OpenedEvent if is_opened else ReportedEvent)(row, fields["stream"])
             event.line = fields
             return event
         case "Personal":

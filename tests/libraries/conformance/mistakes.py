@@ -6,8 +6,8 @@ their names, the tests that should find the mistake.
 
 The names use the libraries' words. A key is a request's idempotency key, except in "a key's events", where it is what a
 group keeps in order. A guard is a condition of a commit, and a token lets one check that nothing was erased since a
-read. The doubt is that an unanswered try may have been stored. The older path is Python's fallback without ECOMMIT, on
-which a marker event records a command's id. A fold computes a state from events, and a snapshot caches it."""
+read. The doubt is that an unanswered try may have been stored. A marker is a stored event that records a command's
+id. A fold computes a state from events, and a snapshot caches it."""
 
 PYTHON = {
     "a new key on a retry": ("session", "pause_s = min(2 * pause_s, PAUSE_S_MAX)",
@@ -26,16 +26,14 @@ PYTHON = {
     "a repeat by tag forgets": ("erasing", "session.tag_erasures.pop(tag, {})", "{}", "repeat_by_tag"),
     "events go before a refusal": ("erasing", "yield from erase_snapshots(session, stream, warns=False)", "pass",
                                    "no_event_is_erased"),
-    "an unbounded erasure": ("erasing", 'end is not None and session.offers("erasures")', "False"),
+    "an unbounded erasure": ("erasing", 'else "VERSIONS", *chosen', 'else "VERSIONS", *(versions or [10**9])'),
     "a checkpoint without its history": ("projecting", 'page[b"checkpoint"].decode()',
                                          'page[b"checkpoint"].decode().split("@")[0]'),
     "a snapshot outlives an erasure": ("folding", "{stream: token.encode()}", "{stream: read.token}"),
     "a missing permission": ("folding", "}}}folded-{bare_name(stream)}", "}}}cached-{key_of(bare_name(stream))}"),
-    "another name for a marker": ("deciding", 'safe=":/@"', 'safe="()*"'),
-    "a transaction is resent without its watch": ("older", "elif left:", "elif False:"),
-    "another id on the older path": ("older", "None if is_legacy else ids_of(", "None if True else ids_of("),
-    "a key of an older library is missed": ("older", "if not is_callers_key:", "if True:"),
-    "an older library misses a key": ("older", "legacy=guarding,", "legacy=(),"),
+    "another name for a marker": ("markers", 'safe=":/@"', 'safe="()*"'),
+    "a marker under another key is missed": ("markers", "other != marker and", "False and"),
+    "a refused marker ends all checks": ("markers", 'stream and re.split("[-:]", stream)[0]', "None"),
     "no event is read back": ("codec", "if self._reads_back:\n", "if False:\n", "incomplete"),
     "the newest version is written": ("codec", "schema.written_version or schema.newest", "schema.newest", "rolling"),
     "a renamed field reads as its default": ("codec", "renamings and self._is_strict", "False", "can_t_read"),
@@ -154,8 +152,9 @@ TYPESCRIPT = {
     "a held-up call counts as unsent": ("lane", """another call's", true""", """another call's", false""",
                                         "never_denies"),
     "one key takes its bucket's places": ("node", "KEY_SHARE = 0.05", "KEY_SHARE = 1", "locked_stream_holds"),
-    "a slow upload is silence": ("connection", "upload ? queuedBytesOf(upload) : 0", "0", "slow_transfer"),
-    "a slow reply is silence": ("connection", "() => this.bytesRead - ", "() => 0 - ", "slow_transfer"),
+    "a slow upload is silence": ("connection", " + bytes / UPLOAD_BYTES_PER_MS", "", "slow_transfer"),
+    "a slow reply is silence": ("connection", "quietFor(silenceMs, () => this.bytesRead)",
+                                "quietFor(silenceMs, () => 0)", "slow_transfer"),
     "a full node is final": ("connection", " && !FULL_NODE.test(error.message)", "", "full_node"),
     "idle connections stay": ("node", "now() - idleTimeoutMs", "0", "idle_connections_are"),
     "one bucket takes the pool": ("node", "BUCKET_SHARE = 0.2", "BUCKET_SHARE = 1", "stopped_bucket"),
@@ -220,7 +219,7 @@ JAVA = {
     "a long delay ends the worker": ("Consumer", "Math.min(later.delayMs, DELAY_MS_MAX)", "later.delayMs", "throws"),
     "a shutdown doesn't wait": ("Loops", "if (haveEnded(others, cutoff))", "if (true)", "shutdown_waits"),
     "an unfinished handler keeps its event": ("WorkerRun", "consumer.resign(tickets)", "{}", "shutdown_waits"),
-    "a fetch overtakes a release": ("WorkerRun", " && releasing.get() == 0", "", "ends_only_after"),
+    "a fetch overtakes a release": ("WorkerRun", " && releasing == 0", "", "ends_only_after"),
     "a lookup without a limit": ("Host", "until - Time.now()", "Time.NEVER", "name_lookup"),
     "only the first address": ("Host", "getAllByName", "getByName", "other_address"),
     "a closed address costs a try": ("Request", "misses.leadTo(router.current, node)", "false", "costs_no_try"),
@@ -228,7 +227,7 @@ JAVA = {
                                              "hides_no"),
     "connections outlast a quorum": ("Failure", '"CONNECTION", "READONLY", ', '"CONNECTION", ', "balancer"),
     "one key takes its bucket's places": ("Node", "KEY_SHARE = 0.05", "KEY_SHARE = 1", "locked_stream_holds"),
-    "a slow upload is silence": ("DeadlineSocket", "queued != before", "false", "slow_transfer"),
+    "a slow upload is silence": ("DeadlineSocket", "silenceMs + uploadMs", "silenceMs", "slow_transfer"),
     "a full node is final": ("Connection", "isFull ? ", "false ? ", "full_node"),
     "idle connections stay": ("Node", ".execute(this::closeUnused)", ".execute(() -> {})", "idle_connections_are"),
     "one bucket takes the pool": ("Node", "BUCKET_SHARE = 0.2", "BUCKET_SHARE = 1", "stopped_bucket"),

@@ -48,7 +48,7 @@ MISTAKES = {
     "P14 forget joins a built model": ("ModelRun", "row.forgets() != model.forgets()",
                                        "row.forgets() && !model.forgets()", "until_reset"),
     "P15 a log has a message": ("Session", "hasSecret() && thrown != null", "false", "reaches_no_log"),
-    "P15 a span has a message": ("opentelemetry/TracingHooks", "Redaction.IN_HOOK.get() == null", "true",
+    "P15 a span has a message": ("opentelemetry/TracingHooks", "!Redaction.IN_HOOK.isBound()", "true",
                                  "reaches_no_log"),
     "P18 every projection looks for subjects": ("Projection", "session.secrets == null ?", "false ?", "always_has"),
     "P20 a plain downcast ignores forget": ("Commit", "unwrapped.addAll(encoded.unwrapped());", "", "honours_forget"),

@@ -8,7 +8,6 @@ MISTAKES = {
     "P1 a null value needs a key": ("forms", " if not form.reading.is_null]", "]", "needs_no_secret_and_no_key"),
     "P1 the scanner takes a trailing comma": (
         "scanning", r'rb"%s([,\]}]|\Z)"', r'rb"%s(?:,(?=[\]}]))?([,\]}]|\Z)"', "scanner_agrees"),
-    "P1 the older path doesn't seal": ("committing", "    self._sealed(),", "    self.events,", "older_path_seals"),
     "P2 no reading is counted": (
         "personal", "tally.readings.append(Reading(self._subject, value is None))", "pass", "leave_a_value_plain"),
     "P2 a reading needs no form": ("forms", "if read - found:", "if False:", "no_personal_value_in_its_bytes"),
@@ -124,8 +123,6 @@ MISTAKES = {
     "P22 a printed field within a value is missed": (
         "screening", "SERIALISED.search(value.lower())", "False", "printed_within_a_value"),
     "P22 a copy within another event is missed": ("screening", " + of_commit[:STRINGS_MAX]", "", "another_event"),
-    "P22 a copy in a command's id is missed": (
-        "screening", "unquote_to_bytes(marker)", "marker.encode()", "command_id"),
     "P22 a late copy is missed": (
         "screening", "not whole.isdisjoint(DELIMITER.split(outside))", "False", "another_event"),
     "P23 an upcaster replaces a subject": (

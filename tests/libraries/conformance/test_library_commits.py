@@ -277,7 +277,7 @@ def test_a_snapshot_is_only_a_cache(db, name):
 
 def test_a_user_without_snapshots(db, connect, store, library, name):
     """The user "plain" may not use the snapshots' streams. Its folds read all events, and its erasures are refused.
-    Python's erasure warns instead, which test_python_older.py checks. (Scenario 24.)"""
+    Python's erasure warns instead, which test_python.py checks. (Scenario 24.)"""
     plain, name = connect(*store.urls("plain")), f"order-{name[1:]}"
     db.append(*[NewEvent(name, "E", "a")] * 3)
     assert [folded(plain, name), folded(plain, name)] == [("aaa", 3)] * 2
@@ -304,12 +304,12 @@ def test_an_erasure_by_tag_that_breaks_off_can_be_repeated(db, connect, lossy, n
 # it covers, and `event_id` and `position` those of the last event.
 MISFITS = [{"token": "0@65000"}, {"token": "no token"}, {"token": ""}, {"token": 7}, {"token": None}, {"version": -1},
            {"version": "2"}, {"version": 1.5}, {"version": 10**15}, {"version": 1e19}, {"version": None},
-           {"event_id": None}, {"first": None}, {"position": "1"}, {"position": 1}]
+           {"event_id": None}, {"first": None}, {"position": "1"}, {"position": 1}, {"position": None}]
 
 
 def test_a_snapshot_that_does_not_fit_is_replaced(db, name):
     """The first fold reads all 3 events, and stores a snapshot that the second one uses. None stands for a missing
-    field. A snapshot of 0.5.0 has no position, and fits. (Scenario 24.)"""
+    field. (Scenario 24.)"""
     def after_snapshot(payload, **changes):
         metadata = {field: value for field, value in (right | changes).items() if value is not None}
         db.append(NewEvent(home, "Snapshot", payload, metadata=metadata))
@@ -318,7 +318,7 @@ def test_a_snapshot_that_does_not_fit_is_replaced(db, name):
     db.append(*(NewEvent(name, "E", letter) for letter in "abc"))
     folded(db, name)
     right = next(db.read(home := snapshots_of(name))).meta
-    assert after_snapshot(["used"], position=None) == [("used", 0)] * 2
+    assert after_snapshot(["used"]) == [("used", 0)] * 2
     for changes in MISFITS:
         assert after_snapshot(["wrong"], **changes) == [("abc", 3), ("abc", 0)], changes
     for payload in b"", b"[no json", b"\xff":
@@ -346,8 +346,9 @@ def test_a_snapshot_that_is_not_stored_holds_up_no_command(db, proxied, name, co
 
 def test_the_vectors_have_the_server_s_codes():
     """err.def gives each error a code and a class: NONE is a final refusal, after RETRY nothing was stored, and after
-    UNKNOWN something may be. A code that several errors share has the last of their classes in that order."""
-    classes = {}
+    UNKNOWN something may be. A code that several errors share has the last of their classes in that order. Nodes of
+    0.7.0 also send UPGRADE."""
+    classes = {"UPGRADE": "RETRY"}
     for code, kind in re.findall(r'^ERR\(\w+, +"(\w+)", +(\w+)', Path(ROOT, "common", "err.def").read_text(), re.M)[1:]:
         classes[code] = max(classes.get(code, kind), kind)  # NONE, RETRY, UNKNOWN
     assert VECTORS["error_classes"] == classes
@@ -388,16 +389,23 @@ def test_a_full_disk_is_no_unknown_outcome(db, connect, lossy, name, text):
     assert len(list(db.read(name))) == 1
 
 
-def test_a_retry_through_an_older_node_takes_no_other_path(db, proxied, name):
-    """After an ECOMMIT that may be stored, the library must not fall back on XADD or EAPPEND. A scope has no fallback.
-    (Scenario 25.)"""
-    (proxy, client), unknown = proxied, b"-ERR unknown command 'ECOMMIT'\r\n"
-    proxy.lose_reply_to, proxy.before_break = "ECOMMIT", lambda: proxy.replies.update(ECOMMIT=[unknown] * 2)
-    assert client.append(NewEvent(name, "E"), expected={name: None}) == [0]
-    proxy.replies["ECOMMIT"] = [unknown]
-    with pytest.raises(RefusedError, match="^UPGRADE .*0.5.0"):
-        client.decide(lambda view: NewEvent(name, "E"), "id", scope=name)
-    assert not {"XADD", "EAPPEND"} & set(proxy.commands) and len(list(db.read(name))) == 1
+def test_a_user_who_may_not_commit_is_told_so(db, connect, store, name):
+    """The user may run XADD and DEL, which a library must not use instead. (Scenario 25.)"""
+    client, event = connect(*store.urls("no-ecommit")), NewEvent(name, "E")
+    db.append(event)
+    for call, command in [(lambda: client.append(event), "ecommit"),
+                          (lambda: client.decide(lambda view: view.read(name) and event), "ecommit"),
+                          (lambda: client.decide(lambda view: event, "id", scope=name), "ecommit"),
+                          (lambda: client.erase(name), "eerase")]:
+        with pytest.raises(RefusedError, match=f"^NOPERM .*'{command}' command"):
+            call()
+    assert [one.type for one in db.read(name)] == ["E"]
+
+
+def test_a_key_that_eappend_has_used_counts(db, name):
+    """With COMPAT, the server also looks for an event that was stored with `IDEMPOTENCY_KEY key-N`. (Scenario 29.)"""
+    db.execute(["EAPPEND", name, "Paid", "EXPECTED_VERSION", "empty", "IDEMPOTENCY_KEY", "k-0", "PAYLOAD", "1"])
+    assert db.append(NewEvent(name, "Paid", b"1"), key="k") == [0] and len(list(db.read(name))) == 1
 
 
 def test_two_projectors_and_a_checkpoint_of_another_store(db, name):

@@ -170,6 +170,6 @@ def test_a_statement_that_rolls_back_fails_on_pg(define, pg, writer, name):
 
 @pytest.mark.parametrize("key", ["$ce-", "$et-", "$tag-"])
 def test_a_key_without_a_name_is_refused(define, embedded, key):
-    """The server would refuse it as an older one refuses checkpoints. (Scenario M12.)"""
+    """(Scenario M12.)"""
     with pytest.raises(ValueError, match="(?i)name"):
         define(embedded, key=key).status()

@@ -10,8 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from sierradb import Client, Erasure, Group, NewEvent, Query, RefusedError
-from sierradb.deciding import marker_of
+from sierradb import Erasure, Group, NewEvent, Query, RefusedError
 from sierradb.folding import snapshots_of
 from sierradb.keys import key_of
 from support.node import ROOT, Node, first_port
@@ -126,18 +125,13 @@ def test_a_user_reaches_nothing_of_its_neighbour(connect, url, user, name):
     """Each request that names the neighbour's data is refused, and no listing shows it."""
     neighbour = user.neighbour()
     stream = use_everything(theirs := connect(url(neighbour)), neighbour, name)
-    home, marker, key = snapshots_of(stream), marker_of(name, stream), f"$ce-{neighbour.category}"
-    scope = None if user.name == "acme" else stream  # only a tenant has a pattern for markers
-    with Client(url(neighbour), timeout=DEADLINE_S) as python:
-        repeats = [python.decide(lambda view: view.read(stream) and NewEvent(stream, "Sent"), name, scope=scope)
-                   .is_repeat for _ in range(2)]
-    assert repeats == [False, True]
+    home, key = snapshots_of(stream), f"$ce-{neighbour.category}"
     db, own = connect(url(user)), f"{user.category}-{name}"
     refused = [
-        *(words for one in (stream, home, marker) for words in (
+        *(words for one in (stream, home) for words in (
             ["ESCAN", one, "-", "+"], ["EAPPEND", one, "Forged"], ["EERASE", one, "THROUGH", 0],
             ["XTRIM", one, "MAXLEN", 0], ["ECOMMIT", "REQUEST", name, "COMMAND", one, "form 1"])),
-        *(["ESCAN", one, "-", "+"] for one in (key, "$all", "$et-Placed", f"$tag-{name}", "$ce-folded", "$ce-command")),
+        *(["ESCAN", one, "-", "+"] for one in (key, "$all", "$et-Placed", f"$tag-{name}", "$ce-folded")),
         *(["XRANGE", one, "-", "+"] for one in ("$partition-0", "$deletions-0")),
         *(words for one in (key, stream) for words in (
             ["XREADGROUP", "GROUP", name, "ann", "STREAMS", one, ">"], ["XGROUP", "DESTROY", one, name])),

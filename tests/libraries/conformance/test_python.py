@@ -61,11 +61,12 @@ def test_mistakes_are_named(db, connect, store, name):
     with pytest.raises(ValueError, match="append to 'NAME{school}'"):
         db.append(NewEvent(name, "E", tags=[name]), unless=query)
     with pytest.raises(ValueError, match="would never see"):
-        db.decide(lambda view: view.read(query) or NewEvent(name, "E"), command_id=name)
+        db.decide(lambda view: view.read(query) or NewEvent(name, "E"), name, scope=name)
     db.append(NewEvent(name, "E"), unless=Query("school", tags=[name], match=[shop.SCHOOL], elsewhere=True))
     for mistake, kind, text in [
         (lambda: db.append([NewEvent(name, "E")]), TypeError, r"append\(\*events\)"),
         (lambda: db.decide(lambda view: None, 17), TypeError, "a string or a UUID"),
+        (lambda: db.decide(lambda view: NewEvent(name, "E"), "id"), ValueError, "a scope .* pass both"),
         (lambda: db.decide(lambda view: None, scope=name), ValueError, "pass both"),
         (lambda: db.decide(lambda view: NewEvent(name, "E"), "id", scope="a"), RefusedError, "no EVENT can record"),
         (lambda: list(db.project("$all", "start")), ValueError, "full_checkpoint"),
@@ -98,6 +99,15 @@ def test_the_caller_s_own_exception_is_no_tls_error(connect, lossy, name):
             raise FileNotFoundError
         except FileNotFoundError:
             assert connect(url, routes=False).append(NewEvent(name, "E")) == [version]
+
+
+def test_an_erasure_that_may_leave_snapshots_warns(db, connect, store, name, caplog):
+    """The user "plain" may not use the snapshots' streams."""
+    name = f"order-{name[1:]}"
+    db.append(*[NewEvent(name, "E", tags=[name])] * 2)
+    assert db.erase(name, [0]).count == 1 and not caplog.messages
+    assert connect(*store.urls("plain")).erase_tag(name) == [name]
+    assert [name in message and "~folded-NAME" in message for message in caplog.messages] == [True]
 
 
 def test_a_uuid_counts_as_its_text(db, name):

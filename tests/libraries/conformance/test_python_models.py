@@ -199,23 +199,19 @@ def test_a_filter_that_the_server_refuses_leaves_no_row(db, define, embedded, ad
     model.wait_for(add("a"), DEADLINE_S)
 
 
-@slow
-@pytest.mark.parametrize("option", ["types", "tags", "match"])
-def test_a_server_without_checkpoints_refuses_a_filter(connect, define, embedded, lossy, name, option):
-    """The older path, which `project` takes otherwise, would lose the erasures."""
-    proxy, url = lossy
-    db = connect(url, routes=False)
-    proxy.replies["ESCAN"] = [b"-INVALIDARG unexpected string 'AFTER'\r\n"] * 3
-    with pytest.raises(RefusedError, match="needs SierraDB"):
-        next(db.project(f"$ce-{name}", **{option: ["a"]}))
-    with pytest.raises(RefusedError, match="needs SierraDB"):  # from `start` itself, if the instance ends at once
-        define(db, connector(embedded), **{option: ["a"]}).start().result(DEADLINE_S)
-
-
 def test_the_ranges_of_an_erasure():
     assert Erasure("a", range(10**12), 1).ranges == [("a", 0, 10**12 - 1)]
     assert Erasure("a", [7, 0, 3, 4, 5, 9, 10], 1).ranges == [("a", 0, 0), ("a", 3, 5), ("a", 7, 7), ("a", 9, 10)]
     assert Erasure("a", range(0), 1).ranges == []
+
+
+def test_an_erasure_has_below_and_all_its_versions(db, name):
+    stream = f"{name}-1"
+    db.append(*[NewEvent(stream, "E")] * 3)
+    db.erase(stream, [1])
+    db.erase(stream)
+    items = [item for batch in db.project(f"$ce-{name}", follow=False) for item in batch.items]
+    assert [(one.below, list(one.versions)) for one in items if isinstance(one, Erasure)] == [(0, [1]), (3, [0, 1, 2])]
 
 
 @slow

@@ -136,16 +136,6 @@ def test_a_store_gives_typed_values_back_until_their_subject_is_forgotten(client
     assert codec.decode(next(client.read(place.stream))) == dataclasses.replace(placed, to=Personal(place.ann, None))
 
 
-def test_the_older_path_seals_as_ecommit_does(client: Client, place: Place) -> None:
-    event = NewEvent(place.stream, "Named", {"name": Personal(place.ann, VALUE)})
-    with Client(*place.store.urls(), secrets=[SECRET]) as older:
-        older._session.note_lack("commits")
-        assert older.append(event, key="once") == client.append(event, key="once") == [0]
-        older.decide(lambda view: event)
-    assert [one.data for one in client.read(place.stream)] == [event.payload] * 2
-    assert not any(VALUE.encode() in payload for payload in place.payloads())
-
-
 def test_a_sealed_field_passes_upcasters_but_can_t_be_read_or_appended(client: Client, place: Place) -> None:
     client.append(NewEvent(place.stream, "Named", {"old": Personal(place.ann, VALUE)}))
     codec = Codec(Named)

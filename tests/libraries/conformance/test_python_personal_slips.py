@@ -14,9 +14,6 @@ from personal import SECRET, VALUE, PersonalStore, Place
 from sierradb import Client, Codec, DecodingError, Event, NewEvent, Personal, Snapshots
 from sierradb.personal import given_warnings
 from sierradb.screening import STRINGS_MAX
-from sierradb.testing import temporary_node
-from support.node import build_dir
-from support.timing import DEADLINE_S
 
 NAME, GONE = Personal("c1", VALUE), Personal[str]("c1", None)
 
@@ -190,16 +187,6 @@ def test_a_value_for_a_missing_id_is_refused(subject: str) -> None:
 @pytest.mark.parametrize("subject", ["x7Kq2null", "None-1", "c-none", "c1{None}"])
 def test_a_subject_may_resemble_a_missing_id(subject: str) -> None:
     assert Event.of(NewEvent("s", "Held", [Personal(subject, VALUE)])).data[0].value == VALUE
-
-
-def test_a_copy_in_a_command_id_gets_a_warning(caplog: pytest.LogCaptureFixture) -> None:
-    event = NewEvent("user-1", "Registered", [Personal("c1", "Ann+news@example.org")])
-    program = f"{build_dir()}/supervisor/sierradb"
-    with temporary_node(program) as url, Client(url, secrets=[SECRET], timeout=DEADLINE_S) as client:
-        client.decide(lambda _: event, command_id="register c1")
-        assert not caplog.messages
-        client.decide(lambda _: event, command_id="register ann+news@example.org")
-    assert ["a command's id has a copy" in text and "example" not in text for text in caplog.messages] == [True]
 
 
 def test_a_copy_in_another_event_gets_a_warning(client: Client, place: Place, caplog: pytest.LogCaptureFixture) -> None:

@@ -107,14 +107,6 @@ def test_folds_that_differ_only_in_their_start_share_no_snapshot(db, name):
     assert [db.decide(count(start)).events[0].payload for start in (0, 100)] == [1, 101]
 
 
-def test_a_repeat_by_its_marker_has_the_position_of_the_first_reply(connect, store, name):
-    db = connect(*store.urls("wide"))
-    first = db.decide(lambda view: view.read(name) or [NewEvent(name, "E"), NewEvent(f"{name}-2", "E")], name)
-    db.append(NewEvent(name, "Later"))
-    repeat = db.decide(lambda view: view.read(name) and None, name)
-    assert (repeat.is_repeat, repeat.position) == (True, first.position)
-
-
 def test_a_new_group_says_that_it_skips_the_history(db, name, caplog):
     for _ in range(2):
         db.work(Group(name, "g", skips_history=True), lambda view, event: None, follow=False)
