@@ -57,7 +57,7 @@ def check_cancelled(node, done, reason):
 
 
 def check_refused(nodes, count, pattern):
-    """The first node refuses the split, and no node has a plan, a new data format or a new membership list."""
+    """The first node refuses the split, and no node has a plan or a new membership list."""
     before = [meta_of(node) for node in nodes]
     done = buckets(nodes[0], count, check=False)
     assert (done.returncode, done.stdout) == (1, "")

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 from shared.console import Web
-from shared.old_builds import old_build
 from support.node import process_alive, wait_for
 from support.resp import Error
 from support.timing import DEADLINE_S
+from upgrade import released
 
 SECRET = "5c1e0b7a93d24f68"
 WAITS = "waits to join"
@@ -132,7 +132,9 @@ def test_a_final_refusal_ends_the_wait(make, more, reason):
 @pytest.mark.parametrize("older", [None, 0, 1], ids=["same", "older-cluster", "older-joiner"])
 def test_a_member_that_calls_is_asked_and_versions_mix(make, older):
     """The replacement of node 1 names only a peer that is gone. Node 0 keeps dialling the address in its list."""
-    builds = [old_build("0.6.0") if older == index else None for index in range(2)]
+    if older is not None and (why := released.why_not()):
+        pytest.skip(why)
+    builds = [released.build() if older == index else None for index in range(2)]
     first = make(build=builds[0]).start()
     with first.client() as client:
         client.ok("EAPPEND", "order-1", "Placed")

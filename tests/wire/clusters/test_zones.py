@@ -1,6 +1,5 @@
 """Tests the settings node.zone and cluster.leader_zone, and what `cluster status` tells an operator who gives a running
-cluster's nodes their zones one by one. The store begins with data format 9, and the first zone raises it to 10.
-tests/cluster/scenarios_zones.py has the placement of replicas under load.
+cluster's nodes their zones one by one. tests/cluster/scenarios_zones.py has the placement of replicas under load.
 
 A zone is a failure domain, over which a bucket's replicas are spread once all nodes have one. The nodes of
 cluster.leader_zone are preferred as leaders. Notes in the status are advice, so it still says "nothing is wrong".
@@ -12,7 +11,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support.cluster import start_older
 from support.node import Node, Start, wait_for
 
 
@@ -46,7 +44,7 @@ def test_a_single_node_only_shows_its_zone_and_an_empty_variable_leaves_the_file
 @pytest.mark.slow
 def test_a_cluster_grows_into_zones(start: Start, next_port: Callable[[], int]) -> None:
     address = f"127.0.0.1:{next_port()}"
-    first = start_older(start, 9, {"network.cluster_address": address, "bucket.count": 1})
+    first = start({"network.cluster_address": address, "bucket.count": 1})
 
     def join(index: int, zone: str) -> Node:
         config = {
@@ -70,14 +68,13 @@ def test_a_cluster_grows_into_zones(start: Start, next_port: Callable[[], int]) 
     second, third, fourth, gone = (join(index, "") for index in range(1, 5))
     wait_for("all have joined", lambda: zones(first) == [""] * 5, every=0.05)
     says("nothing is wrong")
-    assert "ZONE" not in status(first) and first.data_format() < 10
+    assert "ZONE" not in status(first)
 
     # A removed node needs no zone, and isn't waited for.
     first.cli("cluster", "remove", "4", "-d", first.dir)
     gone.stop()
     restart(first, {"node.zone": "a", "cluster.leader_zone": "b", "cluster.bootstrap": False})
     says("ZONE", "note: nodes 1, 2, 3 have no zone", "note: cluster.leader_zone has no effect", "nothing is wrong")
-    assert [node.data_format() for node in (first, second, third, fourth)] == [10] * 4
     restart(second, {"node.zone": "b", "cluster.leader_zone": "b"})
     says("b (preferred)", "note: nodes 2, 3 have no zone", "nothing is wrong")
     for node, zone in (third, "a"), (fourth, "b"):

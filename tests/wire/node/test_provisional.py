@@ -7,10 +7,10 @@ import shutil
 from pathlib import Path
 
 import pytest
-from shared.old_builds import old_build
-from shared.starts import FORBIDDEN, assert_filled, assert_waits, cli, fill, has_store, lose
+from shared.starts import FORBIDDEN, assert_filled, assert_waits, cli, fill, lose
 from support.archive import wait_archived
-from support.node import StartError, build_dir, wait_for
+from support.node import StartError, wait_for
+from support.ordered import start_old
 from support.splits import meta_of
 
 SMALL = {"bucket.count": 1, "segment.size_bytes": 131072}
@@ -167,19 +167,8 @@ def test_a_store_that_an_operator_has_changed_is_kept(start, next_port, tmp_path
 
 
 @pytest.mark.slow
-def test_the_last_release_opens_a_marked_directory_and_its_own_are_not_cleared(start):
-    node = start()
+def test_the_store_of_an_old_release_is_never_marked(start):
+    node = start_old(start)
     node.stop()
-    node.build = old_build("0.6.0")
-    fill(node.start())
-    node.stop()
-    node.build = build_dir()
-    assert meta_of(node)["provisional"]
-    assert_kept(node, FORBIDDEN)
-    assert_filled([node])
-
-    unmarked = start(build=old_build("0.6.0"))
-    unmarked.stop()
-    unmarked.build = build_dir()
-    assert_kept(unmarked, FORBIDDEN)
-    assert has_store(unmarked)
+    assert "provisional" not in meta_of(node)
+    assert_kept(node, node.config | FORBIDDEN)

@@ -10,11 +10,11 @@ import socket
 from pathlib import Path
 
 import pytest
-from shared.old_builds import old_build
 from support.installation import install, real_build, replace, running_files, starts
 from support.node import ROOT, build_dir, freeze, wait_for
 from support.resp import Error
 from support.timing import DEADLINE_S
+from upgrade import released
 
 BASE = "bucket: {count: 1}\nsegment: {size_bytes: 1MiB}\n"
 STRICT = "append: {strict_versioning: true}\n"
@@ -182,8 +182,10 @@ def test_no_reload_begins_a_store_in_a_directory_that_was_swapped(start, tmp_pat
 
 
 @pytest.mark.slow
-def test_sigusr2_goes_from_the_last_release_to_this_one_and_back(begin, tmp_path):
-    old, build = Path(old_build("0.6.0")), tmp_path / "build"
+def test_sigusr2_goes_from_the_last_release_to_this_one(begin, tmp_path):
+    if why := released.why_not():
+        pytest.skip(why)
+    build = tmp_path / "build"
 
     def put(source):
         for path in source.glob("*/sierradb*"):
@@ -191,17 +193,16 @@ def test_sigusr2_goes_from_the_last_release_to_this_one_and_back(begin, tmp_path
                 (build / path.parent.name).mkdir(parents=True, exist_ok=True)
                 os.replace(shutil.copy(path, tmp_path / "copy"), build / path.parent.name / path.name)
 
-    put(old)
+    put(Path(released.build()))
     node = begin(build=str(build))
-    for version, source in enumerate((real_build(), old)):
-        with node.client() as client:
-            client.ok("EAPPEND", "tea", "Brewed", "EXPECTED_VERSION", version - 1 if version else "empty")
-        put(source)
-        os.kill(node.pid, signal.SIGUSR2)
-        wait_for("the next start", lambda wanted=version + 2: starts(node) == wanted)
-        assert {inode for _, inode in running_files(node)} <= {path.stat().st_ino for path in build.glob("*/*")}
     with node.client() as client:
-        assert client.ok("XLEN", "tea") == 2
+        client.ok("EAPPEND", "tea", "Brewed", "EXPECTED_VERSION", "empty")
+    put(real_build())
+    os.kill(node.pid, signal.SIGUSR2)
+    wait_for("the next start", lambda: starts(node) == 2)
+    assert {inode for _, inode in running_files(node)} <= {path.stat().st_ino for path in build.glob("*/*")}
+    with node.client() as client:
+        client.ok("EAPPEND", "tea", "Brewed", "EXPECTED_VERSION", 0)
 
 
 @pytest.mark.slow
