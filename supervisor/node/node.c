@@ -26,6 +26,7 @@
 #include "supervisor/node/original.h"
 #include "supervisor/node/password.h"
 #include "supervisor/node/swap.h"
+#include "supervisor/node/upgrade.h"
 
 #define STATS_MS 1000
 /* Where nobody has looked for so long, and none of them has just started, they are asked less
@@ -126,6 +127,8 @@ static enum err prepare_node(struct node *node, struct config *config, struct bu
         err = allowance_check_files(config, resources_open_files(), error);
     if (err == ERR_OK)
         err = swap_complete(node->meta, error);
+    if (err == ERR_OK)
+        err = upgrade_directory(node->meta, &node->log, error);
     if (err == ERR_OK)
         err = password_prepare(config, &node->log, error);
     if (err != ERR_OK)
@@ -369,9 +372,8 @@ static void on_link_up(void *ctx, struct link *link)
     (void)link;
     struct node_child *child = ctx;
     child->link_up = true;
-    if (child->number > 0) {
-        grow_tell_format(child); /* it may have risen since the bucket's process was started */
-    } else {
+    if (child->number == 0) {
+        grow_tell_format(child);        /* it may have risen since netd was started */
         child->node->told_note.len = 0; /* a new netd has none */
         splitter_on_netd(child->node->splitter, node_now_ms());
     }
