@@ -68,8 +68,6 @@ struct rec_archive_stop archive_stop_of(struct span stop)
 const char *archive_stop_obstacle_text(uint64_t obstacle)
 {
     switch (obstacle) {
-    case STOP_OBSTACLE_POSITIONS:
-        return "positions are off, so there is no consistent cut";
     case STOP_OBSTACLE_QUORUM:
         return "there is no quorum for a last cut";
     case STOP_OBSTACLE_LEADER:

@@ -34,8 +34,7 @@ enum archive_wait {
 /* Why a stopping node can't expect a final cut. Nodes exchange these, too. */
 enum stop_obstacle {
     STOP_OBSTACLE_NONE,
-    STOP_OBSTACLE_POSITIONS,
-    STOP_OBSTACLE_QUORUM,
+    STOP_OBSTACLE_QUORUM = 2, /* the numbers travel between nodes */
     STOP_OBSTACLE_LEADER,
 };
 

@@ -71,11 +71,6 @@ void archive_next_answer(struct node *node, const struct msg_archive_req *reques
     buf_release(&points);
 }
 
-struct span archive_next_error(const struct node *node)
-{
-    return buf_span(&node->split.upload.error);
-}
-
 bool archive_next_is_awaited(void *ctx)
 {
     const struct node *node = ctx;

@@ -66,7 +66,6 @@ struct awaited_report {
 struct archive_report {
     struct buf buckets, error, stats, checks;
     enum archive_prefix prefix;
-    bool are_positions_off;
     struct buf advice; /* for an empty node whose archive names other members; ends with a NUL */
 };
 
@@ -247,7 +246,10 @@ void archive_next_answer(struct node *node, const struct msg_archive_req *reques
 /* The switch must wait for that process. */
 bool archive_next_is_awaited(void *ctx);
 /* Why its uploads fail; empty: they don't. */
-struct span archive_next_error(const struct node *node);
+static inline struct span archive_next_error(const struct node *node)
+{
+    return buf_span(&node->split.upload.error);
+}
 
 /* --- empty_node.c --- */
 /* Takes the first decision for an empty directory, and sets node->meta and node->joins. It may
@@ -324,16 +326,6 @@ void join_pack_request(struct node *node, struct buf *out);
 void join_on_reply(struct node *node, const struct msg_join_reply *reply);
 /* A random number for a data directory. */
 uint64_t join_new_directory(void);
-
-static inline bool split_wants_cluster(const struct node *node)
-{
-    return splitter_wants_report(node->splitter);
-}
-
-static inline void split_on_cluster(struct node *node, const struct msg_report_reply *report)
-{
-    splitter_on_report(node->splitter, report, node_now_ms());
-}
 
 /* --- shares.c --- */
 struct msg_shares shares_of(const struct node *node);
