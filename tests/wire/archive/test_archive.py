@@ -34,7 +34,7 @@ from support.archive import (
 )
 from support.groups import Group
 from support.node import Node, Start, StartError, wait_for
-from support.ordered import PER_MS, Stored, append, order_events, read_all, start_old, under_load
+from support.ordered import PER_MS, Stored, append, order_events, read_all, under_load
 
 
 class Archived(NamedTuple):
@@ -217,20 +217,16 @@ def test_until_beyond_the_cut_is_refused(archived: Archived, tmp_path: Path) -> 
 
 
 @pytest.mark.slow
-def test_without_positions_a_restore_needs_all(start: Start, tmp_path: Path) -> None:
-    """`start_old` starts a store of version 0.2.0. It has no positions, and so no cut, until the first EPOSITION turns
-    them on."""
-    url = tmp_path / "archive"
-    node = start_old(start, **{"archive.url": url, "archive.interval_ms": 50})
-    wait_for("a note", lambda: "positions are off" in node.cli("cluster", "status", "-d", node.dir).stdout, every=0.1)
-    node.stop()
-    events = sum(bucket["events"] for bucket in json.loads(node.cli("verify", "--json", node.dir).stdout)["buckets"])
-    assert "--all restores every entry" in refused_restore(node, tmp_path, url)[1]
-    assert f"restored {events} events" in restore(start, url, "--all", config={})[1]
-    with node.start().client() as client:
-        client.ok("EPOSITION")
-    wait_archived(node)
-    assert f"restored {events} events" in restore(start, url, config={})[1]
+def test_an_archive_without_positions_is_restored_with_all(start: Start, tmp_path: Path) -> None:
+    """Version 0.7.0 wrote this archive of a store from 0.2.0, whose 141 events have no positions. So it has no cut."""
+    old, new = tmp_path / "archive", tmp_path / "new"
+    shutil.unpack_archive(Path(__file__).with_name("without-positions.tar.xz"), tmp_path)
+    assert "--all restores every entry" in refused_restore(start(wait=None), tmp_path, old)[1]
+    node, said = restore(start, old, "--all", config={})
+    assert "restored 141 events" in said
+    node.config |= {"archive.url": new, "archive.interval_ms": 50}
+    wait_archived(node.start())
+    assert "restored 141 events" in restore(start, new, config={})[1]
 
 
 @pytest.mark.slow
