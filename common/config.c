@@ -87,7 +87,6 @@ void config_enter_folder(struct config *config, const char *name)
 
 void config_release(struct config *config)
 {
-    buf_release(&config->secrets.notes);
     for (size_t i = 0; i < KEY_COUNT && config->memory != NULL; i++) {
         void *field = field_of(config, &config_keys[i]);
         switch (config_keys[i].type) {

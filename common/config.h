@@ -35,12 +35,6 @@ struct config {
     /* No key: the nodes in this node's list (common/roster.h); 0: it has none. With a list,
      * node.count and replication.factor are those of the cluster's birth. */
     uint32_t listed;
-    /* No keys: the state of config_secrets.c. Only the process that reads the files has it. */
-    struct {
-        struct buf notes;        /* lines for the operator */
-        bool takes_comment;      /* set before reading: a file's only comment is its secret */
-        bool was_comment_secret; /* versions up to 0.6.0 accept a comment as the cluster's secret */
-    } secrets;
 
     struct {
         bool strict_versioning;

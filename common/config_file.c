@@ -15,6 +15,7 @@
 #include "common/config_keys.h"
 #include "common/limits.h"
 #include "common/retention.h"
+#include "common/utf8.h"
 
 #define FILE_BYTES_MAX (1u << 20)
 #define KEYS_MAX       128u
@@ -78,6 +79,11 @@ enum err config_parse(struct config *config, struct span text, const char *sourc
 {
     if (text.len > FILE_BYTES_MAX) {
         buf_printf(error, "%s: expected at most %u bytes\n", source, FILE_BYTES_MAX);
+        return ERR_CONFIG;
+    }
+    const char *fault = text_check_encoding(text);
+    if (fault != NULL) {
+        buf_printf(error, "%s %s\n", source, fault);
         return ERR_CONFIG;
     }
     if (config_refuse_toml(text, source, error) != ERR_OK)
@@ -390,8 +396,6 @@ static const char *advice(const struct reader *reader, size_t line)
     };
     const char *problem = reader->parser.problem != NULL ? reader->parser.problem : "";
     struct span text = line_at(reader, line);
-    if (memchr(reader->text.ptr, '\0', reader->text.len) != NULL)
-        return "; save the file as UTF-8";
     if (text.len > 0 && text.ptr[0] == '\t')
         return "; it begins with a tab, and YAML takes only spaces";
     for (size_t i = 0; i < sizeof known / sizeof *known; i++) {

@@ -27,7 +27,8 @@ static struct span first_statement(struct span text)
     if (text.len >= 3 && memcmp(text.ptr, "\xef\xbb\xbf", 3) == 0)
         text = skip(text, 3);
     for (; text.len > 0; text = skip(text, 1)) {
-        in_comment = text.ptr[0] == '#' || (in_comment && text.ptr[0] != '\n');
+        in_comment =
+            text.ptr[0] == '#' || (in_comment && text.ptr[0] != '\n' && text.ptr[0] != '\r');
         if (!in_comment && !isspace(text.ptr[0]))
             break;
     }

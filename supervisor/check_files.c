@@ -86,9 +86,7 @@ static void warn_of_archive(const struct config *config)
     struct access access;
     struct buf error = {0};
     access_init(&access, config, NULL);
-    if (access_load(&access, &error) && access.key.is_misread)
-        access_refuse_key(&access, &error);
-    if (error.len > 0)
+    if (!access_load(&access, &error))
         fprintf(stderr, "sierradb: warning: %.*s\n", (int)error.len, (char *)error.ptr);
     access_release(&access);
     buf_release(&error);

@@ -5,7 +5,6 @@
 
 #include "common/censor.h"
 #include "common/cli/output.h"
-#include "common/lines.h"
 #include "common/retention.h"
 #include "netd/tls/certificate.h"
 #include "supervisor/backup/archive.h"
@@ -239,10 +238,6 @@ static int run_node(const struct options *options, struct launch *launch)
 static void warn_of_secrets(const struct options *options, const struct config *config)
 {
     const char *file = options_get(options, "config");
-    for (struct span rest = buf_span(&config->secrets.notes); rest.len > 0;) {
-        const struct span line = lines_take(&rest);
-        fprintf(stderr, "sierradb: warning: %.*s\n", (int)line.len, (const char *)line.ptr);
-    }
     if (file != NULL && config_file_is_exposed(config, file))
         fprintf(stderr,
                 "sierradb: warning: every user of this machine can read the password or secret in "

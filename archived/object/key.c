@@ -25,8 +25,8 @@ static void expand(const struct archive_key *key, const char *purpose, struct sp
     buf_release(&info);
 }
 
-/* The same key must result from a file that an editor or PowerShell has saved again, also as
- * UTF-16. strchr matches NUL too, so the zero bytes of UTF-16 are dropped. */
+/* Stored archives depend on which bytes are dropped here, also those whose key file was in UTF-16.
+ * strchr matches NUL too. */
 bool archive_key_parse(struct span text, struct archive_key *ret_key)
 {
     static const char *const marks[] = {"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"};

@@ -47,7 +47,6 @@ struct daemon {
     struct cycles cycles;
     bool can_ship;                  /* The key is read, and any predecessor is named. */
     char error[STORAGE_ERROR_SIZE]; /* the last error of this thread */
-    bool is_key_chosen;             /* see key_files_choose */
     char key_problem[STORAGE_ERROR_SIZE];
     const char *key_advice;
     int64_t report_at_ms; /* the workers' next change is reported no sooner */
@@ -65,19 +64,12 @@ struct probe {
     struct members_folder folder; /* the members of the newest generation */
 };
 
-struct key_choice {
-    struct storage *storage;
-    enum err err;
-};
-
 static void carry_out(struct daemon *daemon, enum cycle_action action);
 static void begin_cycle(struct daemon *daemon);
-static bool choose_key(struct daemon *daemon);
 static bool name_predecessor(struct daemon *daemon);
 static void tell_recorder(struct daemon *daemon, struct span members);
 static void turn_lookout(struct daemon *daemon);
 static void probe_prefix(struct daemon *daemon);
-static void run_listing(struct daemon *daemon, void *(*list)(void *), void *ctx);
 static void wait_until(struct daemon *daemon, int64_t until_ms);
 static bool ask(struct daemon *daemon, enum msg_tag tag, struct msg *ret_answer);
 static struct shipper_report collect_reports(struct daemon *daemon, struct buf *buckets);
@@ -170,7 +162,7 @@ static void carry_out(struct daemon *daemon, enum cycle_action action)
     case CYCLE_ASK_FIRST_POINTS:
     case CYCLE_ASK_SECOND_POINTS:
         answer = report(daemon, true);
-        if (daemon->is_key_chosen)
+        if (daemon->can_ship)
             peer_reader_on_reply(daemon->peer_reader, &answer.u.archive_reply);
         tell_recorder(daemon, answer.u.archive_reply.members);
         lookout_on_reply(daemon->lookout, &answer.u.archive_reply);
@@ -204,9 +196,7 @@ static void begin_cycle(struct daemon *daemon)
         (void)snprintf(daemon->error, sizeof daemon->error, "%.*s", (int)error.len,
                        error.len > 0 ? (char *)error.ptr : "");
     buf_release(&error);
-    if (is_loaded && !daemon->is_key_chosen)
-        daemon->is_key_chosen = choose_key(daemon);
-    if (is_loaded && daemon->is_key_chosen && !daemon->can_ship)
+    if (is_loaded && !daemon->can_ship)
         daemon->can_ship = daemon->plan == NULL || name_predecessor(daemon);
     if (daemon->can_ship) {
         workers_start(daemon->workers);
@@ -218,25 +208,6 @@ static void begin_cycle(struct daemon *daemon)
     }
     cycles_on_begun(lock_cycles(daemon), daemon->can_ship, now_ms());
     workers_unlock(daemon->workers);
-}
-
-static void *run_key_choice(void *ctx)
-{
-    struct key_choice *choice = ctx;
-    choice->err = key_files_choose(choice->storage);
-    return NULL;
-}
-
-/* Only a key file with two readings costs a listing. Nothing is uploaded until that succeeds. */
-static bool choose_key(struct daemon *daemon)
-{
-    if (daemon->access->key_file.misread.id == 0)
-        return true;
-    struct key_choice choice = {.storage = storage_open(daemon->access)};
-    run_listing(daemon, run_key_choice, &choice);
-    memcpy(daemon->error, choice.storage->error, sizeof daemon->error);
-    storage_close(choice.storage);
-    return choice.err == ERR_OK;
 }
 
 /* Stores the marker that names the generation which a split continues. It precedes all objects of
@@ -300,10 +271,12 @@ static bool join_soon(pthread_t thread)
 
 /* Runs `list` in a thread, because a listing may take all of archive.timeout_ms. Reports go on
  * meanwhile, or the supervisor would take this process for hung. */
-static void run_listing(struct daemon *daemon, void *(*list)(void *), void *ctx)
+/* Finds out whether the archive already has a store, for an empty node. */
+static void probe_prefix(struct daemon *daemon)
 {
+    struct probe probe = {.storage = storage_open(daemon->access)};
     pthread_t thread;
-    ASSERT(pthread_create(&thread, NULL, list, ctx) == 0);
+    ASSERT(pthread_create(&thread, NULL, run_probe, &probe) == 0);
     while (!join_soon(thread)) {
         if (daemon->error[0] == '\0')
             (void)snprintf(daemon->error, sizeof daemon->error,
@@ -311,13 +284,6 @@ static void run_listing(struct daemon *daemon, void *(*list)(void *), void *ctx)
                            daemon->access->config->archive.url);
         (void)report(daemon, false);
     }
-}
-
-/* Finds out whether the archive already has a store, for an empty node. */
-static void probe_prefix(struct daemon *daemon)
-{
-    struct probe probe = {.storage = storage_open(daemon->access)};
-    run_listing(daemon, run_probe, &probe);
     memcpy(daemon->error, probe.storage->error, sizeof daemon->error);
     storage_close(probe.storage);
     daemon->members.len = 0;

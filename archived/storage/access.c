@@ -12,6 +12,7 @@
 
 #include "common/censor.h"
 #include "common/clock.h"
+#include "common/utf8.h"
 
 #define FILE_BYTES_MAX (4U << 20)
 #define READ_BYTES     16384U
@@ -37,7 +38,7 @@ void access_release(struct access *access)
     pthread_mutex_destroy(&access->opening);
     pthread_mutex_destroy(&access->renewing);
     pthread_mutex_destroy(&access->lock);
-    secret_release(&access->old_keys);
+    secret_release(&access->keys);
     buf_release(&access->certificates);
     explicit_bzero(access, sizeof *access);
 }
@@ -69,80 +70,58 @@ void access_print_stats(struct access *access, struct buf *out)
 
 /* --- Keys --- */
 
-static bool read_key(struct access *access, struct archive_key_file *ret_file, struct buf *error)
+/* Appends the keys of one of the two files to *keys. An edit may change a file's key, so the error
+ * says how to keep that. */
+static bool read_key_file(struct access *access, enum opener_file file, struct buf *keys,
+                          struct buf *error)
 {
+    const bool is_list = file == OPENER_ARCHIVE_OLD_KEYS;
+    const char *name = is_list ? "archive.old_keys_file" : "archive.key_file";
     struct buf text = {0};
-    const bool is_read = read_file(access, OPENER_ARCHIVE_KEY, "archive.key_file", &text, error);
-    const bool is_key = is_read && archive_key_parse_file(buf_span(&text), ret_file);
-    if (is_read && !is_key)
-        access_refuse_key(access, error);
-    secret_release(&text);
-    return is_key;
-}
-
-void access_refuse_key(const struct access *access, struct buf *error)
-{
-    buf_printf(error,
-               "archive.key_file: %s: expected at least %u random characters, for example from "
-               "`openssl rand -hex 32`; comments don't count",
-               access->config->archive.key_file, ARCHIVE_KEY_TEXT_MIN);
-}
-
-static bool read_old_keys(struct access *access, struct buf *keys, struct buf *error)
-{
-    const char *path = access->config->archive.old_keys_file;
-    struct buf text = {0};
-    if (path[0] == '\0')
-        return true;
-    const bool is_read =
-        read_file(access, OPENER_ARCHIVE_OLD_KEYS, "archive.old_keys_file", &text, error);
-    const unsigned line = is_read ? archive_key_parse_list(buf_span(&text), keys) : 0;
-    if (line != 0)
+    struct buf why = {0};
+    bool is_read = read_file(access, file, name, &text, error);
+    if (is_read &&
+        !(is_list ? archive_key_parse_list : archive_key_parse_file)(buf_span(&text), keys, &why)) {
         buf_printf(error,
-                   "archive.old_keys_file: %s:%u: expected a key of at least %u characters; a key "
-                   "of several lines must be joined into one",
-                   path, line, ARCHIVE_KEY_TEXT_MIN);
+                   "%s: %s %.*s. If an archive depends on this file, keep a copy, and see \"A key "
+                   "file that is refused\" in the manual",
+                   name, opener_paths_of_archive(access->config).of[file], (int)why.len,
+                   (const char *)why.ptr);
+        is_read = false;
+    }
     secret_release(&text);
-    return is_read && line == 0;
+    buf_release(&why);
+    return is_read;
 }
 
-/* Loads all keys or none. With only a part of the list, a leader would take its own objects for
- * foreign ones. */
+/* Fills an empty *keys, first with the key that encrypts. It gets all keys or none: with only a
+ * part of the list, a leader would take its own objects for foreign ones. */
+static bool read_keys(struct access *access, struct buf *keys, struct buf *error)
+{
+    const bool is_read = read_key_file(access, OPENER_ARCHIVE_KEY, keys, error) &&
+                         (access->config->archive.old_keys_file[0] == '\0' ||
+                          read_key_file(access, OPENER_ARCHIVE_OLD_KEYS, keys, error));
+    if (!is_read)
+        secret_release(keys);
+    return is_read;
+}
+
 static bool load_keys(struct access *access, struct buf *error)
 {
-    struct archive_key_file file;
     if (access->config->archive.key_file[0] == '\0' || access->key.id != 0)
         return true;
-    if (read_key(access, &file, error) && read_old_keys(access, &access->old_keys, error)) {
-        access->key_file = file;
-        access_choose_key(access, file.bare.id == 0);
-    }
-    explicit_bzero(&file, sizeof file);
+    if (read_keys(access, &access->keys, error))
+        access->key = *BUF_ITEMS(struct archive_key, &access->keys);
     return access->key.id != 0;
-}
-
-void access_choose_key(struct access *access, bool is_misread)
-{
-    const struct archive_key_file *file = &access->key_file;
-    access->key = is_misread ? file->misread : file->bare;
-    archive_key_add(&access->old_keys, is_misread ? &file->bare : &file->misread);
-    access->key.next =
-        access->old_keys.len > 0 ? BUF_ITEMS(struct archive_key, &access->old_keys) : NULL;
 }
 
 bool access_read_key_ids(struct access *access, struct buf *ids, struct buf *error)
 {
-    struct archive_key_file file;
     struct buf keys = {0};
-    const bool is_read = read_key(access, &file, error) && read_old_keys(access, &keys, error);
+    const bool is_read = read_keys(access, &keys, error);
     ids->len = 0;
-    if (is_read) {
-        archive_key_add(&keys, &file.bare);
-        archive_key_add(&keys, &file.misread);
-    }
-    for (size_t i = 0; is_read && i < BUF_COUNT(struct archive_key, &keys); i++)
+    for (size_t i = 0; i < BUF_COUNT(struct archive_key, &keys); i++)
         BUF_PUSH(uint64_t, ids, BUF_ITEMS(struct archive_key, &keys)[i].id);
-    explicit_bzero(&file, sizeof file);
     secret_release(&keys);
     return is_read;
 }
@@ -171,10 +150,12 @@ bool access_reload_credentials(struct access *access, struct buf *error)
                               "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
     } else if (read_file(access, OPENER_ARCHIVE_CREDENTIALS, "archive.credentials_file", &text,
                          error)) {
-        secret_file_decode(&text);
+        const char *fault = text_check_encoding(buf_span(&text));
         const struct span name = profile.len > 0 ? profile : span_str("default");
-        is_read = credentials_parse(buf_span(&text), name, &credentials);
-        if (!is_read)
+        is_read = fault == NULL && credentials_parse(buf_span(&text), name, &credentials);
+        if (fault != NULL)
+            buf_printf(error, "archive.credentials_file: %s %s", path, fault);
+        else if (!is_read)
             buf_printf(error,
                        "archive.credentials_file: %s: expected the lines [%.*s], "
                        "aws_access_key_id = ... and aws_secret_access_key = ...",
@@ -232,22 +213,23 @@ static bool read_url(const struct access *access, struct role *role, struct buf 
 static bool read_token(struct access *access, struct role *role, struct buf *error)
 {
     const char *name = opener_token_variable(access->config);
-    struct buf text = {0};
-    bool is_read = true;
     if (name == NULL)
         return true;
-    if (variable(name).len > 0) {
-        is_read = read_file(access, OPENER_ARCHIVE_TOKEN, name, &text, error);
-        secret_file_decode(&text);
-    } else {
-        name = "AWS_CONTAINER_AUTHORIZATION_TOKEN";
-        buf_append_span(&text, variable(name));
+    if (variable(name).len == 0) {
+        const struct span value = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN");
+        const bool is_valid = value.len == 0 || credentials_take_token(value, &role->token);
+        if (!is_valid)
+            buf_printf(error, "AWS_CONTAINER_AUTHORIZATION_TOKEN: expected one line of ASCII");
+        return is_valid;
     }
-    if (is_read && text.len > 0 && !credentials_take_token(buf_span(&text), &role->token)) {
-        buf_printf(error, "%s: expected a token, as one line of ASCII", name);
-        is_read = false;
-    }
+    struct buf text = {0};
+    struct buf why = {0};
+    const bool is_read = read_file(access, OPENER_ARCHIVE_TOKEN, name, &text, error) &&
+                         credentials_parse_token(buf_span(&text), &role->token, &why);
+    if (why.len > 0)
+        buf_printf(error, "%s: the file %.*s", name, (int)why.len, (const char *)why.ptr);
     secret_release(&text);
+    buf_release(&why);
     return is_read;
 }
 

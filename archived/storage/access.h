@@ -22,9 +22,8 @@ struct access {
     pthread_mutex_t opening; /* guards the opener */
     struct opener *opener;   /* NULL if this process opens files itself */
     /* The keys are read once, before any other thread uses them. */
-    struct archive_key_file key_file;
-    struct archive_key key;   /* the reading of key_file that encrypts */
-    struct buf old_keys;      /* struct archive_key: the list that key.next leads to */
+    struct archive_key key;   /* the key that encrypts: a copy of the first of `keys` */
+    struct buf keys;          /* struct archive_key: the list that key.next leads into */
     pthread_mutex_t renewing; /* held during a renewal; taken before the other two locks */
     pthread_mutex_t lock;     /* guards the next five fields */
     struct open_part *parts;  /* the files that threads are writing now (directory.c) */
@@ -52,11 +51,6 @@ void access_release(struct access *access);
  * again. It makes no request. On failure, *error says what is wrong, and what was read before
  * stays. */
 bool access_load(struct access *access, struct buf *error);
-/* Makes one reading of the key file the key that encrypts, and the other an old key. access_load
- * chooses the bare key if there is one. No other thread may use the keys yet. */
-void access_choose_key(struct access *access, bool is_misread);
-/* Explains in *error that archive.key_file has no bare key. */
-void access_refuse_key(const struct access *access, struct buf *error);
 /* Replaces *ids by the ids (uint64_t) of the keys that the files have now. A restore would read
  * those, while the keys in use stay as they were first read. On failure, *error says what is
  * wrong. */

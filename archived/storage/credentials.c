@@ -35,7 +35,8 @@ static struct span without_prefix(struct span text, const char *prefix)
 static struct span value_of(struct span text)
 {
     struct span value = trimmed(text);
-    if (secret_line_is_comment(value) && !secret_line_is_ambiguous(value))
+    const struct span word = secret_line_first_word(value);
+    if (secret_word_is_marker(word) || (word.ptr[0] == '#' && word.len < value.len))
         return span_of(value.ptr, 0);
     const bool is_quoted = value.len > 0 && (value.ptr[0] == '"' || value.ptr[0] == '\'');
     const uint8_t end = is_quoted ? value.ptr[0] : ' ';
@@ -100,13 +101,7 @@ bool credentials_equal(const struct credentials *one, const struct credentials *
 
 bool credentials_take_token(struct span text, struct buf *token)
 {
-    struct secret_reader reader = secret_file_read(text);
-    struct secret_line line;
-    if (!secret_file_next(&reader, &line))
-        return false;
-    text = line.bare;
-    if (secret_file_next(&reader, &line))
-        return false;
+    text = trimmed(text);
     for (size_t i = 0; i < text.len; i++) {
         if (text.ptr[i] < ' ' || text.ptr[i] > '~')
             return false;
@@ -114,6 +109,18 @@ bool credentials_take_token(struct span text, struct buf *token)
     token->len = 0;
     buf_append_span(token, text);
     return text.len > 0;
+}
+
+bool credentials_parse_token(struct span text, struct buf *token, struct buf *why)
+{
+    struct buf words = {0};
+    const bool is_read = secret_file_parse(text, 1, &words, why);
+    const bool is_token =
+        is_read && words.len > 0 && credentials_take_token(*BUF_ITEMS(struct span, &words), token);
+    if (is_read && !is_token)
+        buf_printf(why, "has no token in ASCII");
+    buf_release(&words);
+    return is_token;
 }
 
 /* --- Validity --- */

@@ -24,9 +24,11 @@ bool credentials_set(struct credentials *credentials, struct span id, struct spa
  * the first [section] count for every profile, so a file of shell variables works. */
 bool credentials_parse(struct span text, struct span profile, struct credentials *ret_credentials);
 bool credentials_equal(const struct credentials *one, const struct credentials *other);
-/* Replaces *token by the text's only secret (common/secret_file.h). Returns false if it has none or
- * several, or if that can't be a header's value. */
+/* Replaces *token by the text, which may have spaces. Returns false unless it is a line of ASCII.
+ */
 bool credentials_take_token(struct span text, struct buf *token);
+/* Replaces *token by a file's only secret. On failure, *why is as for secret_file_parse. */
+bool credentials_parse_token(struct span text, struct buf *token, struct buf *why);
 
 /* A role's credentials are renewed 15 minutes before they expire, or halfway if that is later. */
 struct validity validity_of_role(uint64_t now_ms, uint64_t lasts_ms);

@@ -96,16 +96,15 @@ static void describe_key(const struct archive *archive, uint64_t id, struct buf 
 {
     const struct access *access = archive->access;
     const struct archive_key *key = archive_key_find(&access->key, id);
-    const bool is_own = id == access->key.id || id == access->key_file.misread.id;
     buf_printf(out, "%s ", generation_name(archive->generation).text);
     if (id == 0)
         buf_printf(out, "has objects that aren't encrypted\n");
     else
-        buf_printf(out, "needs the key %08" PRIx64 "%s%s\n", id,
-                   is_own        ? " of archive.key_file"
-                   : key != NULL ? " of archive.old_keys_file"
-                                 : ", which isn't configured",
-                   key != NULL && key->is_misread ? ", with its comments" : "");
+        buf_printf(out, "needs the key %08" PRIx64 "%s\n", id,
+                   key == NULL            ? ", which isn't configured"
+                   : key->is_misread      ? " of a key file, with its comments"
+                   : id == access->key.id ? " of archive.key_file"
+                                          : " of archive.old_keys_file");
 }
 
 /* An old key is needed until it has left these lines. Leaders encrypt only their own generation
@@ -127,7 +126,7 @@ static void describe_keys(const struct archive *archive, struct buf *out)
     }
     for (void *at = json_object_iter(counts); at != NULL; at = json_object_iter_next(counts, at)) {
         const uint64_t id = strtoull(json_object_iter_key(at), NULL, 16);
-        if (has_several || id != own->id || own->next != NULL || own->is_misread)
+        if (has_several || id != own->id || own->next != NULL)
             describe_key(archive, id, out);
     }
     json_decref(counts);

@@ -4,7 +4,6 @@
 #include <stddef.h>
 
 #include "common/address.h"
-#include "common/secret_file.h"
 #include "netd/clients/clients.h"
 
 #define FULL_WARNING_MS 10000u
@@ -119,13 +118,6 @@ static bool is_right(struct span password, struct span expected)
     return difference == 0 && expected.len > 0;
 }
 
-/* The line of network.password_file may have more than the bare password. Both forms log in. */
-static bool is_bare_password(const struct config *config, struct span password)
-{
-    return config->network.password_file[0] != '\0' &&
-           is_right(password, secret_line_strip(span_str(config->network.password)));
-}
-
 bool login_check(const struct client *client, struct span user, struct span password,
                  struct identity *ret_identity)
 {
@@ -135,14 +127,12 @@ bool login_check(const struct client *client, struct span user, struct span pass
         return client->own_machine && is_right(password, span_str(clients->operator_key));
     if (client->on_trial)
         return false;
-    const struct span written = span_str(clients->config->network.password);
-    const bool is_default = span_equal(user, span_str(USERS_DEFAULT));
-    const bool is_bare = is_default && is_bare_password(clients->config, password);
     if (clients->accounts.in_file)
-        return check_account(client, user, password, ret_identity) ||
-               (is_bare && check_account(client, user, written, ret_identity));
+        return check_account(client, user, password, ret_identity);
     ret_identity->name = USERS_DEFAULT;
-    return is_default && (login_is_needless(client) || is_bare || is_right(password, written));
+    return span_equal(user, span_str(USERS_DEFAULT)) &&
+           (login_is_needless(client) ||
+            is_right(password, span_str(clients->config->network.password)));
 }
 
 static bool check_account(const struct client *client, struct span user, struct span password,

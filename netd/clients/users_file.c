@@ -23,10 +23,8 @@ enum err users_file_read(const struct config *config, struct opener *opener,
     }
     struct buf text = {0};
     struct users *users = NULL;
-    if (read_text(fd, status, &text, error)) {
-        secret_file_decode(&text);
+    if (read_text(fd, status, &text, error))
         users = users_parse(buf_span(&text), acts, config->network.password, error);
-    }
     close(fd);
     if (users != NULL)
         *ret_file = (struct users_file){.users = users, .hash = XXH3_64bits(text.ptr, text.len)};

@@ -11,7 +11,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
-#include "common/secret_file.h"
+#include "common/hex.h"
 
 #define KEY_BYTES    32u
 #define IDENTITY_LEN 80u
@@ -29,7 +29,7 @@ struct peer_tls_keys {
     SSL_CTX *ctx;
     BIO_METHOD *buffers;
     EVP_KDF *hkdf;
-    struct secret list[4]; /* the present one, the old one, and their bare forms */
+    struct secret list[2]; /* the present one, and the old one */
     unsigned count;
     uint32_t node;
     uint64_t key_bytes_max;
@@ -79,8 +79,7 @@ static void add_secret(struct peer_tls_keys *keys, struct span bytes, struct spa
     uint8_t mark[KEY_BYTES];
     buf_append_span(&secret->bytes, bytes);
     derive(keys, bytes, "sierradb which secret", cluster_name, mark);
-    for (unsigned i = 0; i < MARK_HEX_BYTES; i++)
-        snprintf(secret->mark + 2 * i, 3, "%02x", mark[i]);
+    hex_format(span_of(mark, MARK_HEX_BYTES), secret->mark);
 }
 
 struct peer_tls_keys *peer_tls_keys_new(struct span secret, struct span old_secret,
@@ -99,18 +98,6 @@ struct peer_tls_keys *peer_tls_keys_new(struct span secret, struct span old_secr
     if (old_secret.len > 0)
         add_secret(keys, old_secret, cluster_name);
     return keys;
-}
-
-void peer_tls_keys_add_bare(struct peer_tls_keys *keys, struct span cluster_name)
-{
-    const unsigned count = keys->count;
-    ASSERT(count <= 2);
-    for (unsigned i = 0; i < count; i++) {
-        const struct span written = buf_span(&keys->list[i].bytes);
-        const struct span bare = secret_line_strip(written);
-        if (bare.len < written.len && bare.len >= SECRET_LEN_MIN)
-            add_secret(keys, bare, cluster_name);
-    }
 }
 
 void peer_tls_keys_free(struct peer_tls_keys *keys)

@@ -22,7 +22,7 @@
 /* A node that joins knows only an address, and dials this in place of the other node's number. */
 #define PEER_ANY (UINT32_MAX - 1)
 /* A node dials this number to ask who is at an address. The listener sends its own number (u32) as
- * soon as the handshake is finished. Older programs refuse the handshake. */
+ * soon as the handshake is finished. */
 #define PEER_WHO (UINT32_MAX - 2)
 
 /* The keys and settings that all connections of a node share. */
@@ -31,11 +31,9 @@ struct peer_tls_keys;
 struct peer_tls_keys *peer_tls_keys_new(struct span secret, struct span old_secret,
                                         struct span cluster_name, uint32_t node,
                                         uint64_t key_bytes_max);
-/* Adds the bare forms of secrets that are a file's lines as written (common/secret_file.h). */
-void peer_tls_keys_add_bare(struct peer_tls_keys *keys, struct span cluster_name);
 /* Call it after the last connection is freed. */
 void peer_tls_keys_free(struct peer_tls_keys *keys);
-/* Returns the number of secrets, which is 1 to 4. */
+/* Returns the number of secrets, which is 1 or 2. */
 unsigned peer_tls_secrets(const struct peer_tls_keys *keys);
 
 /* One connection. */

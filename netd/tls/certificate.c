@@ -22,7 +22,7 @@
 #include "common/assert.h"
 #include "common/censor.h"
 #include "common/lines.h"
-#include "common/secret_file.h"
+#include "common/utf8.h"
 
 #define FILE_BYTES_MAX (256u << 10)
 /* The strength that OpenSSL demands of a server's key by default. RSA with 2048 bits has 112. */
@@ -170,13 +170,12 @@ static enum err read_text(struct opener *opener, enum opener_file which, const c
                       file.st_mode & 0777u, path);
     if (text->len > FILE_BYTES_MAX)
         return refuse(error, name, "at most %u bytes, got more in '%.300s'", FILE_BYTES_MAX, path);
-    secret_file_decode(text);
-    if (memchr(text->ptr, '\0', text->len) != NULL &&
-        memmem(text->ptr, text->len, "-----", 5) == NULL)
+    const char *fault = text_check_encoding(buf_span(text));
+    if (fault != NULL)
         return refuse(error, name,
-                      "a file in PEM format, got binary data in '%.300s': convert DER or PKCS#12 "
-                      "with openssl",
-                      path);
+                      "a file in PEM format, but '%.300s' %s; or convert DER or PKCS#12 with "
+                      "openssl",
+                      path, fault);
     tidy(text);
     return ERR_OK;
 }

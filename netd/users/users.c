@@ -9,6 +9,7 @@
 #include "common/lines.h"
 #include "common/operator_key.h"
 #include "common/secret_file.h"
+#include "common/utf8.h"
 
 static bool parse_line(struct users *users, struct span line, const struct acts *acts,
                        struct buf *error);
@@ -21,6 +22,11 @@ static int compare(const void *a, const void *b);
 struct users *users_parse(struct span text, const struct acts *acts, const char *default_password,
                           struct buf *error)
 {
+    const char *fault = text_check_encoding(text);
+    if (fault != NULL) {
+        buf_printf(error, "the file %s", fault);
+        return NULL;
+    }
     struct users *users = calloc(1, sizeof *users);
     ASSERT(users != NULL);
     for (unsigned number = 1; text.len > 0; number++) {
@@ -108,15 +114,11 @@ static struct span next_word(struct span *line)
 static bool parse_line(struct users *users, struct span line, const struct acts *acts,
                        struct buf *error)
 {
-    if (line.len > 0 && memchr(line.ptr, '\0', line.len) != NULL) {
-        buf_printf(error, "a zero byte, as in UTF-16: save the file as UTF-8");
-        return false;
-    }
     if (secret_line_is_comment(line))
         return true;
     struct span word = next_word(&line);
     if (!span_equal(word, span_str("user"))) {
-        buf_printf(error, "expected `user`, a name and the user's rules");
+        buf_printf(error, "expected `user`, a name and the user's rules, or # and a comment");
         return false;
     }
     struct span name = next_word(&line);

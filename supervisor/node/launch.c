@@ -5,7 +5,7 @@
  * 1. the path of each program;
  * 2. the settings: their YAML, and for each key a digit for its origin, with the place that gave
  * it;
- * 3. the value in force of each key for secrets, and the notes on their files.
+ * 3. the value in force of each key for secrets.
  *
  * The new process recognises the file as it does a port, by its own id as the owner (F_SETOWN). */
 #include "supervisor/node/launch.h"
@@ -110,10 +110,6 @@ void launch_take_config(const struct launch *launch, struct config *ret_config)
         *value = strdup(take_string(&rest));
         ASSERT(*value != NULL);
     }
-    const char *flags = take_string(&rest);
-    ret_config->secrets.takes_comment = flags[0] == '1';
-    ret_config->secrets.was_comment_secret = flags[1] == '1';
-    buf_printf(&ret_config->secrets.notes, "%s", flags + 2);
 }
 
 void launch_record(struct launch *launch, const struct config *config)
@@ -154,10 +150,6 @@ void launch_restart(const struct launch *launch, const struct config *in_force)
             put_string(&bytes,
                        *(char *const *)(const void *)((const char *)in_force + key->offset));
     }
-    buf_printf(&bytes, "%d%d", in_force->secrets.takes_comment,
-               in_force->secrets.was_comment_secret);
-    buf_append_span(&bytes, buf_span(&in_force->secrets.notes));
-    put_string(&bytes, "");
     const int fd = process_seal(&bytes);
     if (fcntl(fd, F_SETOWN, getpid()) == 0 && fcntl(fd, F_SETFD, 0) == 0)
         execv(LAUNCH_RUNNING_PROGRAM, launch->argv);

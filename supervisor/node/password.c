@@ -8,8 +8,7 @@
 #include <unistd.h>
 
 #include "common/assert.h"
-#include "common/lines.h"
-#include "proto/messages.h"
+#include "common/hex.h"
 #include "supervisor/node/datadir.h"
 
 /* Twice as many hexadecimal digits. */
@@ -68,20 +67,12 @@ enum err password_prepare_secret(struct config *config, bool make, struct buf *e
     return err == ERR_OK ? config_need_secret(config, error) : err;
 }
 
-void password_pack_notes(const struct config *config, struct span nodes, struct buf *out)
-{
-    (void)nodes;
-    for (struct span rest = buf_span(&config->secrets.notes); rest.len > 0;)
-        rec_pack_report_problem(out, &(struct rec_report_problem){.text = lines_take(&rest)});
-}
-
 static enum err make_file(const char *dir, const char *name, unsigned bytes, struct buf *error)
 {
     uint8_t random[SECRET_BYTES];
     struct buf text = {0};
     ASSERT(getrandom(random, sizeof random, 0) == sizeof random);
-    for (unsigned i = 0; i < bytes; i++)
-        buf_printf(&text, "%02x", random[i]);
+    hex_append(&text, span_of(random, bytes));
     buf_printf(&text, "\n");
     enum err err = datadir_write_file(dir, name, buf_span(&text), error);
     explicit_bzero(text.ptr, text.len);

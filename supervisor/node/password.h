@@ -12,6 +12,3 @@ enum err password_prepare(struct config *config, const struct log *log,
 /* For a node with a list of nodes. Where no cluster.secret is given, it is read from the data
  * directory (CONFIG_SECRET_FILE). make: if it isn't there, a random one is written first. */
 enum err password_prepare_secret(struct config *config, bool make, struct buf *error) MUST_CHECK;
-/* Packs the advice on this node's files of secrets, as report_problem records. `nodes` has the
- * cluster's report_node records, and may be empty. */
-void password_pack_notes(const struct config *config, struct span nodes, struct buf *out);

@@ -6,7 +6,6 @@
 #include "common/generation.h"
 #include "proto/faults.h"
 #include "supervisor/node/internal.h"
-#include "supervisor/node/password.h"
 #include "supervisor/node/ready.h"
 #include "supervisor/node/stats.h"
 #include "supervisor/node/usage.h"
@@ -69,7 +68,6 @@ void report_status(const struct node *node, struct buf *answer)
 {
     struct buf processes = {0}, waits_for = {0}, problems = {0}, note = {0}, notes = {0};
     note_pack(node, &note);
-    password_pack_notes(node->config, (struct span){0}, &notes);
     reload_pack_note(node, &notes);
     report_pack_rival(node, false, &notes);
     const char *state = pack_processes(node, &processes);

@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 #include "common/assert.h"
-#include "common/secret_file.h"
 #include "proto/client/commands.h"
 
 #define PASSWORD_BYTES_MAX 4096
@@ -19,7 +18,6 @@ static bool set_password(struct config *config, const char *key, const char *val
                          const char *source, struct buf *error);
 static enum err say_hello(const struct options *options, const struct config *config,
                           struct resp_client *client, struct span *ret_hello, struct buf *why);
-static bool strip_password(struct config *config);
 static bool ask_password(const struct options *options, struct config *config, struct buf *why);
 
 bool remote_find_password(const struct options *options, struct config *config)
@@ -28,7 +26,6 @@ bool remote_find_password(const struct options *options, struct config *config)
     const char *file = options_get(options, "password-file");
     const char *given = getenv("REDISCLI_AUTH");
     config_init(config);
-    config->secrets.takes_comment = true; /* The node decides whether that is its password. */
     bool done = true;
     if (file != NULL)
         done = set_password(config, "network.password_file", file, "--password-file", &error) &&
@@ -66,10 +63,6 @@ enum err remote_log_in(const struct options *options, struct config *config, uns
             return ERR_OK;
         bool ask = err == ERR_OK && client_error_is(*ret_hello, "NOAUTH") &&
                    config->network.password[0] == '\0';
-        if (err == ERR_OK && client_error_is(*ret_hello, "WRONGPASS") && strip_password(config)) {
-            resp_client_close(client);
-            continue;
-        }
         if (err == ERR_OK && !ask) /* An error reply is -text\r\n. */
             buf_printf(why, "%.*s", (int)ret_hello->len - 3, (const char *)ret_hello->ptr + 1);
         resp_client_close(client);
@@ -93,20 +86,6 @@ static enum err say_hello(const struct options *options, const struct config *co
         buf_printf(why, "it doesn't answer as a node does%s",
                    client->tls == NULL ? "; does it require --tls?" : "");
     return answered ? ERR_OK : ERR_DOWN;
-}
-
-/* Replaces a file's line by its bare password, and returns whether they differ. The line is tried
- * first, because an older node with the same file accepts nothing else. */
-static bool strip_password(struct config *config)
-{
-    char *password = config->network.password;
-    const struct span bare = secret_line_strip(span_str(password));
-    const size_t len = strlen(password);
-    if (config->network.password_file[0] == '\0' || bare.len == len)
-        return false;
-    memmove(password, bare.ptr, bare.len);
-    explicit_bzero(password + bare.len, len - bare.len);
-    return true;
 }
 
 /* Asks at the terminal itself, because standard input may be a file of events. */

@@ -57,24 +57,27 @@ static void try_credentials(struct span input)
         reply_parse_credentials(input, &credentials, &end_ms))
         ASSERT(strpbrk(credentials.id, "\r\n") == NULL &&
                strpbrk(credentials.token, "\r\n") == NULL);
-    if (credentials_take_token(input, &token))
+    struct buf why = {0};
+    if (credentials_parse_token(input, &token, &why))
         ASSERT(memchr(token.ptr, '\n', token.len) == NULL &&
                memchr(token.ptr, '\0', token.len) == NULL);
     const struct span name = reply_role_name(input);
     ASSERT(memchr(name.ptr, '/', name.len) == NULL && memchr(name.ptr, '\0', name.len) == NULL);
     buf_release(&token);
+    buf_release(&why);
 }
 
-/* archive_key_parse_list returns 0 on success, and links each key to the next. The last key must
- * therefore be found from the first. */
+/* archive_key_parse_list links each key to the next, so the last must be found from the first. */
 static void try_keys(struct span input)
 {
     struct buf keys = {0};
-    if (archive_key_parse_list(input, &keys) == 0 && keys.len > 0) {
+    struct buf why = {0};
+    if (archive_key_parse_list(input, &keys, &why) && keys.len > 0) {
         const struct archive_key *all = BUF_ITEMS(struct archive_key, &keys);
         ASSERT(archive_key_find(all, all[BUF_COUNT(struct archive_key, &keys) - 1].id) != NULL);
     }
     buf_release(&keys);
+    buf_release(&why);
 }
 
 static void on_item(void *ctx, const struct reply_item *item)

@@ -99,10 +99,10 @@ def test_made_password(start):
 
 def test_password_file(start, tmp_path):
     path = tmp_path / "password"
-    path.write_text("from a file\n")
+    path.write_text("from-a-file\n")
     path.chmod(0o600)
     node = start({"bucket.count": 1, "network.password_file": path, "network.make_password": True},
-                 password="from a file")
+                 password="from-a-file")
     assert not os.path.exists(os.path.join(node.dir, "password"))
     node.stop()
 

@@ -97,25 +97,12 @@ START_TEST(what_is_derived_from_a_key_never_changes)
 }
 END_TEST
 
-/* Blanks, CRLF, comments, a byte order mark and UTF-16 don't change a key. */
+/* Blanks, CRLF and a byte order mark don't change a key. */
 START_TEST(a_key_outlasts_editors)
 {
     struct archive_key key;
-    struct buf keys = {0};
-    const char text[] = " # old\r\n \r\n" KEY_TEXT "\r\n";
     ck_assert(archive_key_parse(TEXT("\xef\xbb\xbf\t" KEY_TEXT " \r\n"), &key) && key.id == KEY_ID);
     ck_assert(!archive_key_parse(span_of(KEY_TEXT, ARCHIVE_KEY_TEXT_MIN - 1), &key));
-    for (size_t is_big_endian = 0; is_big_endian < 2; is_big_endian++) {
-        uint8_t utf16[2 * sizeof text] = {0xfe, 0xfe};
-        utf16[is_big_endian] = 0xff;
-        for (size_t i = 0; text[i] != '\0'; i++)
-            utf16[2 + (2 * i) + is_big_endian] = (uint8_t)text[i];
-        ck_assert_uint_eq(archive_key_parse_list(span_of(utf16, sizeof utf16), &keys), 0);
-        for (size_t i = 1; i < BUF_COUNT(struct archive_key, &keys); i++)
-            ck_assert(BUF_ITEMS(struct archive_key, &keys)[i].is_misread);
-        ck_assert_uint_eq(BUF_ITEMS(struct archive_key, &keys)->id, KEY_ID);
-    }
-    buf_release(&keys);
 }
 END_TEST
 

@@ -1,6 +1,6 @@
 /* Tests how the archive, a backup in S3 or a storage like it, reaches a cloud: the validation of
  * its settings, the parsing of replies from providers of temporary credentials, and the times of
- * renewals. No error may quote a secret or a token. The last test reads a list of encryption keys.
+ * renewals. No error may quote a secret or a token.
  * No test here makes a request. Parsers of URLs return an error text, or NULL on success. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -267,24 +267,6 @@ START_TEST(renewals_are_early_and_failed_ones_pause)
 }
 END_TEST
 
-/* The parser returns 0, or the number of the first wrong line. */
-START_TEST(a_list_has_a_key_on_each_line)
-{
-    struct archive_key second;
-    struct buf keys = {0};
-    ck_assert(archive_key_parse(span_str("0123456789abcdef0123456789abcdeF\n"), &second));
-    ck_assert_uint_eq(
-        archive_key_parse_list(span_str("# 2026\r\n0123456789abcdef0123456789abcdef\r\n"
-                                        "\r\n 0123456789abcdef0123456789abcdeF"),
-                               &keys),
-        0);
-    const struct archive_key *all = BUF_ITEMS(struct archive_key, &keys);
-    ck_assert(archive_key_find(all, second.id) == &all[1] && archive_key_find(all, 0) == NULL);
-    ck_assert_uint_eq(archive_key_parse_list(span_str("\n\nshort\n"), &keys), 3);
-    buf_release(&keys);
-}
-END_TEST
-
 int main(void)
 {
     TCase *tcase = tcase_create("archive_roles");
@@ -298,6 +280,5 @@ int main(void)
     tcase_add_test(tcase, an_error_that_quotes_the_token_loses_its_message);
     tcase_add_test(tcase, a_refusal_has_its_reason_in_any_form);
     tcase_add_test(tcase, renewals_are_early_and_failed_ones_pause);
-    tcase_add_test(tcase, a_list_has_a_key_on_each_line);
     return run_case(tcase);
 }

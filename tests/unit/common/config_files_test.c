@@ -56,12 +56,14 @@ START_TEST(files_come_from_other_systems)
     struct buf utf16 = {0};
     buf_append(&utf16, "\xff\xfe", 2);
     buf_append(&utf16, wide + 1, sizeof wide - 1);
-    ck_assert_int_eq(config_parse(&config, buf_span(&utf16), "f.yaml", &error), ERR_OK);
-    ck_assert_str_eq(config.dir, "/w");
-    ck_assert_int_eq(config_parse(&config, span_of(utf16.ptr + 2, utf16.len - 2), "f.yaml", &error),
-                     ERR_CONFIG);
-    check_error("f.yaml:1: not YAML or JSON: control characters are not allowed; save the file as "
-                "UTF-8\n");
+    const struct span others[] = {buf_span(&utf16), span_of(utf16.ptr + 2, utf16.len - 2),
+                                  span_str("# caf\xe9\ndir: /w\n")};
+    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
+        ck_assert_int_eq(config_parse(&config, others[i], "f.yaml", &error), ERR_CONFIG);
+        check_error("f.yaml isn't UTF-8: convert it from its encoding, as with `iconv -f UTF-16 -t "
+                    "UTF-8`\n");
+        buf_clear(&error, 0);
+    }
     buf_release(&utf16);
 }
 END_TEST
@@ -184,12 +186,8 @@ START_TEST(the_secret_may_come_from_a_file)
         {"0123456789abcdef", 16, 0620,
          "a file that nobody else may use (chmod 600), got mode 620 of '%s'"},
         {"\n", 1, 0600,
-         "a secret, got only comments or blank lines in '%s': add one. If such a line is in use as "
-         "the secret, give it as cluster.old_secret until all nodes have the new one"},
-        {"01234\n567\nabcdef", 16, 0600,
-         "one or two secrets, got another in line 3 of '%s': begin a comment with #"},
-        {"0123456789\0abcdef", 17, 0600,
-         "UTF-8 text without control characters, at most 4096 bytes, in line 1 of '%s'"},
+         "one or two secrets, but '%s' has only comments or empty lines. Give any other secret as "
+         "cluster.secret or cluster.old_secret"},
     };
     for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
         ck_assert_int_eq(config_set(&config, "cluster.secret", "", "-x", &error), ERR_OK);

@@ -98,8 +98,10 @@ static void expect_error(struct span text, const char *part)
 
 START_TEST(errors_name_what_an_editor_has_done)
 {
-    expect_error(span_of("\xff\xfe#\0 \0a\0", 8), "UTF-16");
-    expect_error(span_of("#\0 \0a\0", 6), "UTF-16");
+    expect_error(span_of("\xff\xfe#\0 \0a\0", 8), "iconv");
+    expect_error(span_of("#\0 \0a\0", 6), "iconv");
+    expect_error(span_str("user a on >caf\xe9"), "the file isn't UTF-8");
+    expect_error(span_str("; the shop"), "or # and a comment");
     expect_error(span_str("user a on\xc2\xa0nopass"), "no-break space");
     expect_error(span_str("user a on nopass # the shop"), "A comment needs a line of its own");
 }

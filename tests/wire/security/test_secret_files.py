@@ -1,15 +1,15 @@
-"""Tests that nothing but the secret in a file counts as the secret, with real nodes. The forms of such files are in
-tests/unit/archived/secret_files_test.c, and data of older versions in tests/upgrade/misread.py.
+"""Tests that nothing but the secret in a file counts as the secret, with real nodes. The forms of such files, and the
+keys that 0.7.0 derived from them, are in tests/unit/archived/secret_files_test.c.
 
-A *bare* file has nothing but the secret. A node made with `wait=None` isn't started yet."""
+A node made with `wait=None` isn't started yet."""
 
-import json
+import base64
 from pathlib import Path
 
 import pytest
-from support.archive import ARCHIVE_KEY, archiving, objects, state_of, wait_archive_error, wait_archived
+from support.archive import ARCHIVE_KEY, archiving, name_of, objects, state_of, wait_archive_error, wait_archived
 from support.certificate import Certificate, Secure
-from support.node import Node, wait_for
+from support.node import Node, Start, wait_for
 from support.resp import Error
 
 COMMENT = "# managed by the deployment of the shop, do not edit"
@@ -36,34 +36,48 @@ def pair(start, next_port, tmp_path, *texts):
             for i, text in enumerate(texts)]
 
 
-def test_check_config_refuses_a_comment_and_warns_of_a_doubt(tmp_path):
-    def check(key, text):
-        node = Node(tmp_path / "data", 1, {key: write(tmp_path / "file", text), "archive.url": tmp_path / "vault"},
-                    wait=None)
-        done = node.cli("-d", node.dir, "--check-config", check=False)
-        assert SECRET not in done.stdout + done.stderr
-        return done.returncode, done.stderr
-
-    for key in "cluster.secret_file", "network.password_file":
-        assert check(key, f"{COMMENT}\n{SECRET}\n") == (0, "")
-        code, said = check(key, f"{COMMENT}\n")
-        assert code == 1 and f"{key}: expected a secret, got only comments" in said
-        code, said = check(key, f"#{SECRET}\n")
-        assert code == 0 and f"warning: {key}: line 1 of" in said
-    assert "comments don't count" in check("archive.key_file", f"{COMMENT}\n{SECRET}\n")[1]
+def append_and_archive(node: Node) -> None:
+    with node.client() as client:
+        client.ok("XADD", "order-17", "*", "event_name", "OrderPlaced")
+    wait_archived(node)
 
 
-@pytest.mark.slow
-def test_only_a_store_of_an_older_version_keeps_a_comment_as_its_password(start, tmp_path):
-    node = start(ONE)
+def restore(start: Start, url: Path, config: dict[str, Path]) -> int | str:
+    """Returns the number of events that a restore has, or its error."""
+    node = start(ONE | config, wait=None)
+    done = node.cli("restore", str(url), "-d", node.dir, check=False)
+    if done.returncode != 0:
+        return done.stderr
+    with node.start().client() as client:
+        return int(client.ok("XLEN", "order-17"))
+
+
+def start_misread(start: Start, url: Path, key: Path, text: str) -> Node:
+    """Returns a stopped node whose archive has one event, under the key of a whole text. That key is the same as that
+    of the text without its white space. `key` is the node's key file, and has the text afterwards."""
+    node = start(ONE | archiving(url, key_file=write(key, "".join(text.split()))))
+    append_and_archive(node)
     node.stop()
-    node.config["network.password_file"] = write(tmp_path / "password", f"{COMMENT}\n")
-    assert "got only comments" in node.cli("-d", node.dir, "--check-config", check=False).stderr
-    path = Path(node.dir, "meta.json")
-    meta = json.loads(path.read_text())
-    del meta["created_by"]
-    path.write_text(json.dumps(meta))
-    assert "change to a real secret" in node.cli("-d", node.dir, "--check-config").stderr
+    write(key, text)
+    return node
+
+
+def test_check_config_names_what_is_wrong_with_a_file(tmp_path):
+    def check(key, text, encoding="utf-8"):
+        config = {key: write(tmp_path / "file", text, encoding), "archive.url": tmp_path / "vault"}
+        node = Node(tmp_path / "data", 1, config, wait=None)
+        done = node.cli("-d", node.dir, "--check-config", check=False)
+        assert ARCHIVE_KEY not in done.stdout + done.stderr
+        # A node serves even if its archive fails, so that is only a warning.
+        assert done.returncode == (done.stderr != "" and key != "archive.key_file")
+        return done.stderr
+
+    for key in "cluster.secret_file", "network.password_file", "archive.key_file":
+        assert check(key, f"{COMMENT}\n{ARCHIVE_KEY}\n") == ""
+        assert "comments" in check(key, f"#{ARCHIVE_KEY}\n")
+        assert "several words in line 2" in check(key, f"{COMMENT}\n{ARCHIVE_KEY} # ours\n")
+        assert "iconv" in check(key, ARCHIVE_KEY, "utf-16")
+    assert "iconv" in check("network.users_file", f"user shop on >{ARCHIVE_KEY}\n", "utf-16")
 
 
 @pytest.mark.slow
@@ -74,28 +88,27 @@ def test_a_shared_comment_forms_no_cluster(start, next_port, tmp_path, second):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("second", [SECRET, f"{OTHER} # new\n\t{SECRET} # old\n"])
+@pytest.mark.parametrize("second", [SECRET, f"# new\n{OTHER}\n# old\n\t{SECRET}\n"])
 def test_the_same_secret_forms_one_in_any_form(start, next_port, tmp_path, second):
-    for node in pair(start, next_port, tmp_path, f"\ufeff{COMMENT}\r\n\r\n  {SECRET} # ours\r\n", second):
+    for node in pair(start, next_port, tmp_path, f"\ufeff{COMMENT}\r\n\r\n  {SECRET}\r\n", second):
         node.wait_ready()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("has_users", [False, True])
 def test_only_the_password_logs_in(start, tmp_path, has_users):
-    line = f"  {SECRET} # ours"
-    config = ONE | {"network.password_file": write(tmp_path / "password", f"{COMMENT}\n{line}\n", "utf-16")}
+    config = ONE | {"network.password_file": write(tmp_path / "password", f"{COMMENT}\n  {SECRET}\n", "utf-8-sig")}
     if has_users:
-        users = f"{COMMENT}\r\n; shop\r\nuser shop on >{OTHER} ~* +@all\r\n"
-        config["network.users_file"] = write(tmp_path / "users", users, "utf-16")
+        users = f"{COMMENT}\r\nuser shop on >{OTHER} ~* +@all\r\n"
+        config["network.users_file"] = write(tmp_path / "users", users, "utf-8-sig")
     node = start(config, password=SECRET)
-    assert logs_in(node, line) and logs_in(node, "shop", OTHER) == has_users
-    assert not any(logs_in(node, *words) for words in ([COMMENT], ["# ours"], [""], ["shop", SECRET], [f" {SECRET}"]))
-    path = write(tmp_path / "client", f"{COMMENT}\n {SECRET} # mine\n")
+    assert logs_in(node, SECRET) and logs_in(node, "shop", OTHER) == has_users
+    assert not any(logs_in(node, *words) for words in ([COMMENT], [""], ["shop", SECRET], [f"  {SECRET}"]))
+    path = write(tmp_path / "client", f"{COMMENT}\n {SECRET}\n")
     done = node.cli("run", "--connect", f"127.0.0.1:{node.port}", "--password-file", str(path), "PING")
     assert done.stdout == "PONG\n"
     status = node.cli("cluster", "status", "-d", node.dir).stdout
-    assert "note: network.password_file: line 2" in status and "nothing is wrong" in status
+    assert "nothing is wrong" in status
     assert SECRET not in status + node.log_text() + str(node.status())
 
 
@@ -108,36 +121,56 @@ def test_a_password_that_is_given_directly_counts_whole(start):
 @pytest.mark.slow
 def test_a_private_key_may_have_comments(start, tmp_path):
     certificate = Certificate(tmp_path)
-    write(certificate.key, f"{COMMENT}\n{certificate.key.read_text()}# end\n".replace("\n", "\r\n"), "utf-16")
-    with Secure(start(ONE | certificate.config), certificate) as client:
+    text = f"{COMMENT}\n{certificate.key.read_text()}# end\n".replace("\n", "\r\n")
+    write(certificate.key, text, "utf-16")
+    node = start(ONE | certificate.config, wait=None)
+    assert "iconv" in node.cli("-d", node.dir, "--check-config", check=False).stderr
+    write(certificate.key, text, "utf-8-sig")
+    with Secure(node.start(), certificate) as client:
         assert client.cmd("PING") == b"PONG"
 
 
 @pytest.mark.slow
-def test_a_new_archive_opens_with_the_bare_key(start, tmp_path):
-    key = write(tmp_path / "key", f"{COMMENT}\n{ARCHIVE_KEY} # ours\n")
+def test_a_new_archive_opens_with_the_key_alone(start, tmp_path):
+    key = write(tmp_path / "key", f"{COMMENT}\n{ARCHIVE_KEY}\n")
     node = start(ONE | archiving(tmp_path / "vault", key_file=key))
     for comment in "# edited", "":
-        with node.client() as client:
-            client.ok("XADD", "order-17", "*", "event_name", "OrderPlaced")
         write(key, f"{ARCHIVE_KEY}\n{comment}\n")
-        wait_archived(node)
+        append_and_archive(node)
         assert state_of(node)["errors"] == []
         node.stop()
         node.start()
-    restored = start(ONE | {"archive.key_file": write(tmp_path / "copy", ARCHIVE_KEY)}, wait=None)
-    restored.cli("restore", str(tmp_path / "vault"), "-d", restored.dir)
-    with restored.start().client() as client:
-        assert client.ok("XLEN", "order-17") == 2
+    assert restore(start, tmp_path / "vault", {"archive.key_file": write(tmp_path / "copy", ARCHIVE_KEY)}) == 2
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("text, note, uploads", [(f"{COMMENT}\n", "comments don't count", False),
-                                                 (f"{ARCHIVE_KEY}\n{OTHER}\n", "several lines", True)])
-def test_the_status_names_a_key_file_without_a_single_key(start, tmp_path, text, note, uploads):
-    node = start(ONE | archiving(tmp_path / "vault", key_file=write(tmp_path / "key", text)), wait=False)
-    wait_archive_error(node, note)
-    if uploads:
-        node.wait_ready()
-        wait_archived(node)
-    assert bool(objects(tmp_path / "vault")) == uploads
+def test_an_archive_under_a_whole_text_moves_to_the_key_alone(start: Start, tmp_path: Path) -> None:
+    url, key, alone = tmp_path / "vault", tmp_path / "key", {"archive.key_file": write(tmp_path / "copy", ARCHIVE_KEY)}
+    node = start_misread(start, url, key, f"{ARCHIVE_KEY}\n{COMMENT}\n")
+    misread = {name_of(path).key_id for path in objects(url)}
+    assert "with its comments" in node.cli("archive", "list", "-d", node.dir).stdout
+    assert "had comments" in str(restore(start, url, alone))
+    assert restore(start, url, {"archive.key_file": key}) == 1
+    append_and_archive(node.start())
+    wait_for("the rotation", lambda: not misread & {name_of(path).key_id for path in objects(url)}, every=0.1)
+    wait_for("no error", lambda: not state_of(node)["errors"], every=0.1)
+    node.stop()
+    assert restore(start, url, alone) == 2
+
+
+@pytest.mark.slow
+def test_the_archive_of_a_refused_key_file_goes_on_through_the_list(start: Start, tmp_path: Path) -> None:
+    url, key = tmp_path / "vault", tmp_path / "key"
+    node = start_misread(start, url, key, f"{ARCHIVE_KEY} # the shop\n")
+    before = sorted(objects(url))
+    assert "A key file that is refused" in str(restore(start, url, {"archive.key_file": key}))
+    wait_archive_error(node.start(), "several words in line 1")
+    node.stop()
+    assert sorted(objects(url)) == before
+    old = write(tmp_path / "old", f"base64:{base64.b64encode(key.read_bytes()).decode()}\n")
+    mended = {"archive.old_keys_file": old, "archive.key_file": write(key, ARCHIVE_KEY)}
+    assert restore(start, url, mended) == 1
+    node.config |= mended
+    append_and_archive(node.start())
+    node.stop()
+    assert restore(start, url, mended) == 2
