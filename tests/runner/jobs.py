@@ -284,7 +284,7 @@ def containers() -> list[Step]:
         Step("image", SCENARIOS, f"tests/cluster/image {SEED_AND_PORT}", needs=("install",)),
         Step("libraries-containers", CASES, f"tests/libraries/containers {PYTEST}", needs=("install",)),
         # The short run, which takes all CPUs and has its own deadlines.
-        Step("platforms-ci", SCENARIOS, "tests/platforms/run ci12", needs=("install",), load=Load.ALONE,
+        Step("platforms-ci", SCENARIOS, "tests/platforms/run ci13", needs=("install",), load=Load.ALONE,
              ports=sum(step.ports for step in steps.short())),
     ]
 
