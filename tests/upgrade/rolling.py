@@ -24,8 +24,7 @@ PAUSE_S_MAX = 1.5  # on a machine that does nothing else
 
 def from_new_store(seed: int, build: str, port: int, result: Result) -> None:
     with trial_of(port, seed, result, config=SMALL, build=released.build()) as trial:
-        upgrade(trial.begin(), build)
-        finish(trial)
+        finish(trial, upgrade(trial.begin(), build))
 
 
 def from_old_store(archive: str, seed: int, build: str, port: int, result: Result) -> None:
@@ -40,15 +39,15 @@ def from_old_store(archive: str, seed: int, build: str, port: int, result: Resul
         trial.begin()
         formats = {node.data_format() for node in trial.cluster.nodes}
         result.expect(formats == {old.about["format"]}, f"{released.VERSION} has left the format as it was: {formats}")
-        upgrade(trial, build)
+        span = upgrade(trial, build)
         for node in trial.cluster.nodes:
             old.compare(node, by_id, "the version that wrote the store")
-        finish(trial)
+        finish(trial, span)
 
 
-def upgrade(trial: Trial, build: str) -> None:
+def upgrade(trial: Trial, build: str) -> tuple[int, int]:
     """Replaces each node in turn, as docs/operate/upgrading.md says. Node 1 loses its disk, and gets everything from
-    nodes of both versions."""
+    nodes of both versions. Returns the times at which that began and ended."""
     begin, nodes = now(), trial.cluster.nodes
     for node in nodes:
         trial.fault(f"node {node.index} is upgraded")
@@ -63,11 +62,12 @@ def upgrade(trial: Trial, build: str) -> None:
         trial.cluster.wait_settled()
         trial.wait_progress(f"with node {node.index} upgraded")
     wait_for("all nodes have today's format", lambda: all(node.data_format() == FORMAT for node in nodes))
-    pause = max(trial.gap(bucket, begin, now()) for bucket in range(BUCKETS))
-    trial.goal("the longest pause that clients saw", pause, PAUSE_S_MAX)
+    return begin, now()
 
 
-def finish(trial: Trial) -> None:
+def finish(trial: Trial, span: tuple[int, int]) -> None:
     trial.healed()
     trial.finish()
+    pause = max(trial.gap(bucket, *span) for bucket in range(BUCKETS))
+    trial.goal("the longest pause that clients saw", pause, PAUSE_S_MAX)
     trial.expect(set(trial.refusals()) <= RETRIED, f"clients were told {trial.refusals()}")

@@ -5,7 +5,7 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from personal import SECRET, Orders, PersonalStore, Place, values
+from personal import Orders, PersonalStore, Place, values
 from recorded import ADDRESSES, FILE_NAME, MODEL, NAME, NEW_ADDRESS
 from support.node import ROOT, first_port
 
