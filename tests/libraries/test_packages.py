@@ -213,9 +213,10 @@ def test_java_s_readme_and_reference(dependencies, url, tmp_path):
 
 
 @pytest.mark.parametrize("version, starter", [
-    ("3.3.13", "starter"), ("3.5.16", "starter-json"), ("4.0.11", "starter-jackson"), ("4.2.1", "starter")])
+    ("3.5.16", "starter-json"), ("4.0.11", "starter-jackson"), ("4.2.1", "starter")])
 def test_spring_boot(dependencies, url, tmp_path, version, starter):
-    """Only the third case has Jackson 3. The test of the codec shows that each version reads and writes alike."""
+    """Each version chooses another Jackson 3, and the test of the codec shows that all read and write alike. Spring
+    Boot 3 has Jackson 2 beside it, and needs the property that the README names."""
     example = printed("clients/java/README.md", "java")
     write(tmp_path / "pom.xml", POM.format(
         parent=element("parent", BOOT, "spring-boot-starter-parent", version),
@@ -226,14 +227,18 @@ def test_spring_boot(dependencies, url, tmp_path, version, starter):
     write(tmp_path / "src/main/java/shop/Shop.java",
           "package shop;" + example.body.replace("redis://localhost:9090", url))
     write(tmp_path / CODEC_TEST, doc_tables.read(f"clients/java/{CODEC_TEST}"))
-    said = run(f"mvn -B package; java -jar target/shop-1.jar {url}", tmp_path)
+    build = "mvn -B package"
+    if version.startswith("3."):
+        assert "by the property jackson-bom.version" in run(build, tmp_path, fails=True)
+        needed = re.search(r"`jackson-bom.version` to ([\d.]+\d)", doc_tables.read("clients/java/README.md"))[1]
+        build += f" -Djackson-bom.version={needed}"
+    said = run(f"{build}; java -jar target/shop-1.jar {url}", tmp_path)
     assert said.endswith(example.output) and re.search(r"Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0", said)
 
 
 def test_a_jvm_exits_without_close_and_leaves_nothing(dependencies, tmp_path, tmp_path_factory):
     scratch = tmp_path_factory.mktemp("s")
-    write(tmp_path / "pom.xml", POM.format(parent=element("parent", BOOT, "spring-boot-starter-parent", "3.3.13"),
-                                           dependencies=dependencies, plugins=""))
+    write(tmp_path / "pom.xml", POM.format(parent="", dependencies=dependencies, plugins=""))
     write(tmp_path / "src/main/java/Raw.java", RAW)
     assert run(f"{CLASSPATH}; {JAVA} -Djava.io.tmpdir={scratch} Raw", tmp_path) == "{n=1}\n"
     wait_for("its nodes are gone", lambda: not list(scratch.iterdir()))
