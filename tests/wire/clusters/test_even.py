@@ -1,26 +1,23 @@
 """Tests which stores get even placement, in which the nodes' numbers of replicas and of leaders differ by one at most.
-A new store has it by itself, unless it has fewer than three replicas. An upgraded one keeps its placement and data
-format until the operator runs `sierradb cluster rebalance`. meta.json shows the choice as "even", and the membership
-list as "nodes".
-
-tests/cluster/scenarios_even.py has larger clusters under load, and tests/upgrade/even.py an upgraded one.
+A new store has it by itself, unless it has fewer than three replicas. An upgraded one keeps its placement until its
+first membership change, such as `sierradb cluster rebalance`. meta.json shows the choice as "even", and the membership
+list as "nodes". tests/cluster/scenarios_even.py has larger clusters under load.
 
 A bucket is one replicated log. `waited` returns the status once nothing is wrong and no replica moves. `start_old`
-starts a store of version 0.2.0, and `make_older` leaves stopped nodes with an older data format. A membership list
-needs format 7, and even placement NEW_FORMAT. `cluster add` lets other nodes join, and so begins the list."""
+starts a store of version 0.2.0. `cluster add` lets other nodes join, and so begins the list."""
 
 import json
 import os
+import tarfile
 from collections import Counter
 from pathlib import Path
 
 import pytest
-from shared.data_files import NEW_FORMAT
-from support.cluster import make_older, unstarted_cluster, waited
+from support.cluster import unstarted_cluster, waited
 from support.command_line import json_lines, sierradb
 from support.disks import Disk
 from support.growth import GrowingCluster
-from support.node import wait_for
+from support.node import ROOT, wait_for
 from support.ordered import start_old
 from support.resp import Error
 
@@ -43,7 +40,7 @@ def advice(node):
 
 
 def test_a_new_single_node_needs_no_rebalance(node):
-    assert node.data_format() >= NEW_FORMAT and "nodes" not in meta(node)
+    assert "nodes" not in meta(node)
     assert json_lines(node, "cluster", "rebalance") == [{"rebalance": True}]
     assert "nodes" not in meta(node) and not advice(node)
     done = sierradb(node, "cluster", "rebalance", "now")
@@ -51,13 +48,11 @@ def test_a_new_single_node_needs_no_rebalance(node):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("opts_in", ["never", "before", "after"])
-def test_an_upgraded_single_node_opts_in_before_or_after_it_opens(start, next_port, opts_in):
+def test_an_upgraded_single_node_is_even_when_it_opens(start, next_port):
     node = start_old(start, **{"network.cluster_address": f"127.0.0.1:{next_port()}"})
-    for word in {"never": ["add"], "before": ["rebalance", "add"], "after": ["add", "rebalance"]}[opts_in]:
-        wait_for(f"cluster {word}", lambda word=word: sierradb(node, "cluster", word).returncode == 0, every=0.1)
+    wait_for("cluster add", lambda: sierradb(node, "cluster", "add").returncode == 0, every=0.1)
     node.kill()
-    assert (meta(node).get("even"), node.data_format()) == ((None, 7) if opts_in == "never" else (True, NEW_FORMAT))
+    assert meta(node)["even"]
 
 
 @pytest.mark.slow
@@ -119,15 +114,16 @@ def test_a_new_cluster_can_be_changed_as_soon_as_the_wait_has_ended(start, next_
 
 
 @pytest.mark.slow
-def test_rebalance_needs_to_know_the_version_of_each_node(start, next_port):
-    nodes = unstarted_cluster(start, next_port, 3)
-    make_older(nodes, 13)
-    for node in nodes[:2]:
+def test_an_upgraded_cluster_keeps_its_placement_until_it_is_rebalanced(start, next_port, tmp_path):
+    nodes = unstarted_cluster(start, next_port, 3, {"bucket.count": 4})
+    with tarfile.open(Path(ROOT, "tests/upgrade/0.5.0/cluster.tar.xz")) as recorded:
+        recorded.extractall(tmp_path / "recorded")
+    for index, node in enumerate(nodes):
+        node.dir = str(tmp_path / "recorded" / f"n{index}")
         node.start(wait=False)
-    wait_for("a refusal", lambda: "node 2 hasn't been reachable" in sierradb(nodes[0], "cluster", "rebalance").stderr)
-    assert nodes[0].data_format() == 13
-    waited(nodes[2].start(wait=False))
-    waited(nodes[0])
+    for node in nodes:
+        spreads(node)
+        assert "nodes" not in meta(node)
     for _ in range(2):
         assert json_lines(nodes[0], "cluster", "rebalance") == [{"rebalance": True}]
     wait_for("all have the list", lambda: all(meta(node).get("even") for node in nodes))

@@ -8,7 +8,6 @@ import os
 import shutil
 
 import pytest
-from shared.old_builds import old_build
 from shared.starts import (
     FORBIDDEN,
     Machines,
@@ -24,8 +23,9 @@ from shared.starts import (
     split,
 )
 from support.archive import wait_archived
+from support.cluster import make_unlisted
 from support.installation import install
-from support.node import StartError, build_dir, wait_for
+from support.node import StartError, wait_for
 from support.splits import meta_of
 
 pytestmark = pytest.mark.slow
@@ -149,18 +149,16 @@ def test_a_node_0_that_may_not_bootstrap_does_not_displace_the_running_one(new):
 
 @pytest.mark.parametrize("multicast", [False, True])
 @pytest.mark.parametrize("lost", [1, 2])
-def test_empty_nodes_replace_members_of_an_older_cluster_without_a_list(new, lost, multicast):
+def test_empty_nodes_replace_members_of_a_cluster_without_a_list(new, lost, multicast):
     """The cluster has five replicas of each bucket, so that it survives two losses. The new nodes are given no
     count."""
     nodes = new.originals(5 if lost == 2 else 3, {"bucket.count": 2, "replication.factor": 5 if lost == 2 else 3})
     if multicast:
         find_by_multicast(nodes)
-    for node in nodes:
-        node.build = old_build("0.5.0")
+    make_unlisted(nodes)
     fill(run_whole(nodes)[0])
     lose(*nodes[:lost])
     for node in nodes[:lost]:
-        node.build = build_dir()
         del node.config["bucket.count"]
     assert_filled(run_whole(nodes))
     assert [(count_of(node), "nodes" in meta_of(node)) for node in nodes] == [(2, False)] * len(nodes)

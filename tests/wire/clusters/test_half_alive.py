@@ -14,7 +14,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from support.cluster import SECRET, Cluster, make_older
+from support.cluster import SECRET, Cluster, make_unlisted
 from support.node import build_dir, wait_for
 from support.preload import build_preload
 from support.resp import Error
@@ -93,7 +93,7 @@ class Trio(Cluster):
             build = wrapped_build(os.path.abspath(build_dir()), str(folder / f"build{i}"), script)
             self.nodes.append(start(SETTINGS | own, build=build, wait=None))
         if not has_list:
-            make_older(self.nodes, 15)
+            make_unlisted(self.nodes)
         self.start()
         wait_for("the preferred node leads", lambda: self.report(0).get("settling") is False, every=0.1)
         self.leader = self.leader_for(0)

@@ -69,7 +69,7 @@ def cluster(start, next_port, configs, **options):
 
 def test_a_switch_reads_no_settings(start, tmp_path):
     settings, password = tmp_path / "node.yaml", tmp_path / "password"
-    replace(password, PASSWORD + "  # a comment\n")
+    replace(password, f"# a comment\n{PASSWORD}\n")
     replace(settings, f"{SMALL}network: {{password_file: {password}}}\n")
     node = start({"bucket.count": 1}, args=["-c", str(settings)], password=PASSWORD)
     replace(settings, "groups: {lease: 30000}\n")
