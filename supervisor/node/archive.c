@@ -301,7 +301,7 @@ static struct span find_error(const struct node *node)
         (!helper_state(node->helpers[HELPER_ARCHIVE], &archived) || archived.pid == 0 ||
          archived.silent))
         return span_str("sierradb-archived doesn't run, or doesn't report: see the log");
-    return buf_span(node->archive.error.len > 0 ? &node->archive.error : &node->split.upload.error);
+    return node->archive.error.len > 0 ? buf_span(&node->archive.error) : archive_next_error(node);
 }
 
 bool archive_is_empty(const struct node *node)
