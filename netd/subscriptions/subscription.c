@@ -468,10 +468,8 @@ static void read_chunk(struct source *source, uint64_t count)
     };
     if (source_is_replaying(source))
         scan.need = max_u64(scan.need, source->replay.watermark);
-    if (s->filter != NULL) {
-        scan.omit &= ~filter_parts(s->filter); /* they are looked at here, too */
+    if (s->filter != NULL)
         scan.filter = s->filter->packed;
-    }
     source->call =
         (struct call){.done = on_chunk, .consistency = subscription_history_consistency(s)};
     scan_cursor_request(&scan, &source->call.msg);
@@ -519,9 +517,11 @@ static bool take_chunk(struct source *source, struct span list)
         caught_up_skip_to(source, position);
         struct live_event event = {.record = record};
         hubs->rendered.len = 0;
-        taken = take(source, &event);
-        if (taken)
+        taken = push_event(source->subscription, &event);
+        if (taken) {
             source->next = position + 1;
+            source->moved = false;
+        }
     }
     buf_clear(&hubs->rendered, HUB_RENDERED_KEEP_BYTES);
     return taken;
@@ -547,7 +547,7 @@ static bool wants(const struct source *source, const struct rec_stored_event *ev
     return event->version >= source->next && is_of_stream(event, stream, &source->key);
 }
 
-/* Delivers the event, if the filter lets it through. False: there is no room. */
+/* Delivers a live event, if the filter lets it through. False: there is no room. */
 static bool take(struct source *source, struct live_event *event)
 {
     const struct filter *filter = source->subscription->filter;

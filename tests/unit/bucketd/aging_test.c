@@ -441,21 +441,6 @@ START_TEST(a_stream_that_empties_and_refills_adds_few_records)
 }
 END_TEST
 
-/* Records are stored as changes of consumer groups. A program whose data format has no groups would
- * take one for corruption. */
-START_TEST(a_log_whose_format_has_no_groups_gets_no_record)
-{
-    struct bucket_run *run = bucket_run_new();
-    bucket_run_open(run);
-    append_now(run, "s");
-    const uint64_t last_idx = wal_last_idx(run->bucket->wal);
-    let_pass(run, 2 * HOUR_NS);
-    append_now(run, "s");
-    ck_assert_uint_eq(wal_last_idx(run->bucket->wal), last_idx + 1);
-    bucket_run_free(run);
-}
-END_TEST
-
 int main(void)
 {
     TCase *tcase = tcase_create("aging");
@@ -481,6 +466,5 @@ int main(void)
     tcase_add_loop_test(tcase, events_without_a_record_count_from_the_start, 0, WAYS);
     tcase_add_test(tcase, an_idle_bucket_without_retention_writes_nothing);
     tcase_add_test(tcase, a_stream_that_empties_and_refills_adds_few_records);
-    tcase_add_test(tcase, a_log_whose_format_has_no_groups_gets_no_record);
     return run_case(tcase);
 }

@@ -72,7 +72,8 @@ START_TEST(a_start_opens_hardly_more_files_in_a_larger_store)
     fill(12);
     const uint64_t few = opens_of_a_start();
     fill(76);
-    ck_assert_uint_le(opens_of_a_start(), few + 4); /* There are more tables of ids. */
+    /* There are more tables of ids, and summaries in which the start looks for `$deletions`. */
+    ck_assert_uint_le(opens_of_a_start(), few + 5);
 }
 END_TEST
 

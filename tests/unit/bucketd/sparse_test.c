@@ -126,6 +126,8 @@ END_TEST
 START_TEST(an_append_waits_for_cold_index_pages_without_blocking)
 {
     fill(STREAMS, 3, 16u << 10);
+    run->config.index_cache_bytes = 0; /* or it would keep the pages that the start has read */
+    restart();
     run->mem->cold = true;
     run->out.len = 0;
     bucket_run_send(run, 0, "s-0", PAYLOAD);

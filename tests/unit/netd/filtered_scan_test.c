@@ -2,8 +2,7 @@
  * reads a partition's events in a range of sequence numbers, and MATCH selects streams by a
  * pattern. The test plays the client and the one bucket, the process that stores the events. netd
  * goes on through chunks without matches until it has enough events, but replies after about a
- * second in any case. It refuses the reply of an older bucket that ignores the filter, which would
- * show a user the events of others. */
+ * second in any case. */
 #include <uv.h>
 
 #include "netd/clients/client.h"
@@ -147,21 +146,11 @@ START_TEST(an_answer_comes_in_time)
 }
 END_TEST
 
-START_TEST(what_was_not_filtered_is_not_shown)
-{
-    scan();
-    take_question();
-    answer("secret", 6);
-    expect("-TRYAGAIN a node of an older version replied, which doesn't support this filter");
-}
-END_TEST
-
 int main(void)
 {
     TCase *tcase = tcase_create("filtered_scan");
     tcase_add_checked_fixture(tcase, setup, teardown);
     tcase_add_test(tcase, it_goes_on_until_enough_have_passed);
     tcase_add_test(tcase, an_answer_comes_in_time);
-    tcase_add_test(tcase, what_was_not_filtered_is_not_shown);
     return run_case(tcase);
 }

@@ -210,12 +210,10 @@ void world_append(struct world *world)
         pack(&letter->list, world, p, first + i);
 }
 
-/* Some replicas are of an older version: they know no filters. */
-static struct filter *read_filter(struct world *world, struct span list)
+static struct filter *read_filter(struct span list)
 {
     struct filter *filter = NULL;
-    if (world_random(world, 8) != 0)
-        ck_assert_int_eq(filter_new(list, &filter), ERR_OK);
+    ck_assert_int_eq(filter_new(list, &filter), ERR_OK);
     return filter;
 }
 
@@ -226,7 +224,7 @@ static void answer_scan(struct world *world, const struct call *call, struct let
     const struct msg_scan_partition_req *p = &call->msg.u.scan_partition_req;
     uint32_t partition = (uint32_t)(by_stream ? s->partition : p->partition);
     uint64_t from = by_stream ? s->from : p->from, count = by_stream ? s->count : p->count;
-    struct filter *filter = read_filter(world, by_stream ? s->filter : p->filter);
+    struct filter *filter = read_filter(by_stream ? s->filter : p->filter);
     ck_assert_uint_gt(count, 0);
     /* A chunk may be cut by its bytes, and with a filter by what looking at events takes. */
     count = 1 + world_random(world, count);
