@@ -164,7 +164,7 @@ venv() {
     (
         flock 9
         say "installing into .venv: $*"
-        [[ -x $python && -x $root/.venv/bin/pip ]] || python3 -m venv --clear "$root/.venv"
+        [[ -x $python && -x $root/.venv/bin/pip ]] || python3 -m venv --clear "$(realpath "$root/.venv")"
         # Python compiles what it imports, which is a small part.
         "$python" -m pip install --quiet --disable-pip-version-check --no-compile "$@"
         touch "$stamp"
