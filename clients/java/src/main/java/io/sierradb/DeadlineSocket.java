@@ -22,17 +22,14 @@ import java.util.Arrays;
  * wait runs out of time. It overrides only the methods that a connection and TLS use. Times are
  * monotonic milliseconds.
  *
- * <p>A request whose bytes still leave the kernel's queue isn't silence.
+ * <p>A write is complete once the kernel has taken it, but the queues of the kernel and of proxies
+ * hold megabytes. So a request may be silent for as much longer as a slow link needs to carry them.
  */
 final class DeadlineSocket extends Socket {
   // A channel copies all that it is offered into a buffer, which it keeps for the thread.
   private static final int WRITE_BYTES_MAX = 128 << 10;
-  // A request of this size is an upload, whose progress is watched. Proxies have buffers that hide
-  // some of it, so an upload also gets the time that a slow link would need for what they hold.
-  private static final long UPLOAD_BYTES_MIN = 16 << 10;
-  private static final long UPLOAD_BYTES_PER_MS = 1000;
-  private static final long HIDDEN_BYTES_MAX = 4 << 20;
-  private static final long LOOKS_PER_SILENCE = 4;
+  private static final long UPLOAD_BYTES_PER_MS = 250;
+  private static final long QUEUED_BYTES_MAX = 4 << 20;
 
   private final ByteBuffer probe = ByteBuffer.allocate(1);
   private SocketChannel channel;
@@ -132,19 +129,11 @@ final class DeadlineSocket extends Socket {
 
   private void await(int operation) throws IOException {
     channel.register(selector, operation);
-    boolean isUpload = unansweredBytes >= UPLOAD_BYTES_MIN;
-    long patienceMs = silenceMs + Math.min(unansweredBytes, HIDDEN_BYTES_MAX) / UPLOAD_BYTES_PER_MS;
-    long stepMs = isUpload ? patienceMs / LOOKS_PER_SILENCE + 1 : patienceMs;
-    long queued = 0;
-    long end = Math.min(until, Time.now() + patienceMs);
+    long uploadMs = Math.min(unansweredBytes, QUEUED_BYTES_MAX) / UPLOAD_BYTES_PER_MS;
+    long end = Math.min(until, Time.now() + silenceMs + uploadMs);
     for (long left = end - Time.now(); left > 0 && !Time.isInterrupted(); left = end - Time.now()) {
-      if (selector.select(key -> {}, Math.min(left, stepMs)) > 0) {
+      if (selector.select(key -> {}, left) > 0) {
         return;
-      }
-      long before = queued;
-      queued = isUpload ? SendQueue.bytesOf(channel.socket().getLocalPort(), getPort()) : 0;
-      if (queued != before) {
-        end = Math.min(until, Time.now() + patienceMs);
       }
     }
     close();
