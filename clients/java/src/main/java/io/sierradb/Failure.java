@@ -1,14 +1,12 @@
 package io.sierradb;
 
 import java.util.Set;
-import java.util.regex.Pattern;
 
 /**
  * A failed try of a request. Its code is the server's, or CONNECTION, or TLS.
  *
  * <p>The code tells the retry loop what to do. NOT_DONE and PERHAPS_DONE errors are temporary, and
  * after the latter a request that was sent may have taken effect. A FINAL error ends that doubt.
- * OLDER_SERVER matches how a server before 0.5.0 refuses this library's commands.
  */
 final class Failure extends Exception {
   private static final long serialVersionUID = 1;
@@ -16,9 +14,6 @@ final class Failure extends Exception {
       Set.of("LOADING", "READONLY", "TRYAGAIN", "CLUSTERDOWN", "UPGRADE");
   private static final Set<String> PERHAPS_DONE = Set.of("TIMEOUT", "WRITEERR", "CONNECTION");
   private static final Set<String> FINAL = Set.of("WRONGVER", "INVALIDARG", "MAXSIZE", "EXISTS");
-  private static final Pattern OLDER_SERVER =
-      Pattern.compile(
-          "unknown command|unexpected string '(STATE|AFTER|stream_name)'|syntax error$");
   // These errors tell of a node that is silent, cut off or starting. TRYAGAIN may concern a single
   // stream.
   private static final Set<String> OF_NODE =
@@ -82,11 +77,7 @@ final class Failure extends Exception {
 
   /** Tells whether an earlier copy of the request must have got this error, too. */
   boolean isFinal() {
-    return FINAL.contains(code) && !isOfOlderServer();
-  }
-
-  boolean isOfOlderServer() {
-    return OLDER_SERVER.matcher(getMessage()).lookingAt();
+    return FINAL.contains(code);
   }
 
   /**

@@ -100,7 +100,7 @@ final class Request {
     return this;
   }
 
-  /** The application has written the commands, so an unknown one is no sign of an older server. */
+  /** The application has written the commands, so a part of them may take effect. */
   Request raw() {
     isRaw = true;
     return this;
@@ -263,20 +263,11 @@ final class Request {
     }
   }
 
-  /**
-   * Returns the refusal if the request should be sent again. A node that is too old for the command
-   * is retried only for a write in doubt, whose outcome another node may tell.
-   */
+  /** Returns the refusal if the request should be sent again. */
   private RefusedException throwUnlessTemporary(Failure failure) {
     Optional<RefusedException> rejection = misses.finalRejection(router.listed());
     RefusedException refusal = rejection.orElseGet(() -> failure.asRefusal(node));
-    boolean isTemporary = rejection.isEmpty() && (failure.isTemporary() || failure.isUnreached());
-    if (failure.isOfOlderServer() && !isRaw) {
-      String text = "this needs SierraDB 0.5.0 on all nodes: " + refusal.text();
-      refusal = new RefusedException("UPGRADE", text, node.address);
-      isTemporary = isInDoubt();
-    }
-    if (isTemporary) {
+    if (rejection.isEmpty() && (failure.isTemporary() || failure.isUnreached())) {
       return refusal;
     }
     throw isInDoubt() && !failure.isFinal() ? giveUp(refusal) : refusal;
