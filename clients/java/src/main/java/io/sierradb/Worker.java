@@ -23,6 +23,7 @@ public final class Worker<E> implements Runnable, AutoCloseable {
       Handler<E> handler,
       boolean follows,
       int concurrency,
+      boolean isVirtual,
       int batch,
       long handlerTimeoutMs,
       boolean correlates) {}
@@ -30,6 +31,7 @@ public final class Worker<E> implements Runnable, AutoCloseable {
   private final Supplier<Settings<E>> settings;
   private boolean follows = true;
   private volatile int concurrency = 1;
+  private boolean isVirtual;
   private int batch = 20;
   private long handlerTimeoutMs = Time.NEVER;
   private boolean correlates;
@@ -48,6 +50,7 @@ public final class Worker<E> implements Runnable, AutoCloseable {
                 handler,
                 follows,
                 concurrency,
+                isVirtual,
                 batch,
                 handlerTimeoutMs,
                 correlates);
@@ -62,6 +65,15 @@ public final class Worker<E> implements Runnable, AutoCloseable {
   /** Sets how many handlers run at a time. The default is one. */
   public Worker<E> concurrency(int threads) {
     concurrency = (int) Checks.atLeast(1, "concurrency", threads);
+    return this;
+  }
+
+  /**
+   * If true, the handlers run on virtual threads, which suits a high concurrency of handlers that
+   * mostly wait. A thread that such a handler starts is a daemon, unless it says otherwise.
+   */
+  public Worker<E> virtualThreads(boolean isVirtual) {
+    this.isVirtual = isVirtual;
     return this;
   }
 

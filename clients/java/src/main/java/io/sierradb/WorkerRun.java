@@ -1,18 +1,11 @@
 package io.sierradb;
 
 import io.sierradb.Backlog.Held;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Executors;
-import java.util.concurrent.Future;
-import java.util.concurrent.ScheduledThreadPoolExecutor;
-import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.concurrent.atomic.AtomicInteger;
-import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.BooleanSupplier;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
@@ -21,7 +14,7 @@ import java.util.stream.Stream;
  * fetched events: whichever finds nothing to begin fetches for all.
  *
  * <p>The server leases each delivered event to the worker, with a ticket that identifies the
- * delivery, and a timer renews the leases. Events with the same ordering key run one at a time. To
+ * delivery, and a task renews the leases. Events with the same ordering key run one at a time. To
  * give an event back is to release it without counting a failure. The loop's {@code stop} ends the
  * fetching, and its {@code cutoff} the wait for running handlers. The worker holds an event only
  * while it is about to handle it:
@@ -32,69 +25,59 @@ import java.util.stream.Stream;
  *       when it is stopped.
  *   <li>Once an event's lease may have expired, it renews that before it begins the event.
  * </ul>
+ *
+ * <p>This object's monitor guards all state, and each wait is for a condition on that state. Each
+ * task has a virtual thread of its own, so a request that hangs delays no other task.
  */
 final class WorkerRun<E> {
   private static final int RENEWALS_PER_LEASE = 3;
+  // A wait for another thread lasts only a little longer than a fetch blocks.
+  private static final long FETCH_MS_MAX = Cursor.BLOCK_MS + Cursor.BLOCK_MS / 5;
 
   final Worker.Settings<E> settings;
   final Loop loop;
   final Consumer consumer;
   final Backlog backlog = new Backlog();
 
-  // The timer only starts tasks, so a request that hangs delays no time limit.
-  private final ScheduledThreadPoolExecutor timer;
-  private final ExecutorService tasks;
   private final List<WorkerThread<E>> threads;
-  private final AtomicReference<Throwable> failure = new AtomicReference<>();
-  private final AtomicInteger handling = new AtomicInteger();
-  private final AtomicInteger releasing = new AtomicInteger(); // the tasks in `asRelease`
-  private final AtomicBoolean isRenewing = new AtomicBoolean();
-  private volatile Group.Terms terms;
-
-  // The monitor guards these. `changes` counts what may give a thread something to begin or fetch.
-  private long changes;
+  private final Set<Thread> tasks = new HashSet<>();
+  private Group.Terms terms;
+  private Throwable failure;
+  private int serving; // the threads that haven't ended
+  private int handling;
+  private int releasing; // the calls of `asRelease`
+  private long changes; // counts what may give a thread something to begin or fetch
   private boolean isFetching;
   private boolean isDrained;
-  private Future<?> renewals = CompletableFuture.completedFuture(null);
+  private boolean isOver;
 
   WorkerRun(Worker.Settings<E> settings, Loop loop) {
     this.settings = settings;
     this.loop = loop;
     consumer = new Consumer(settings.session(), settings.group(), loop, this::onLease);
-    String name = "sierradb-" + settings.group().name;
-    timer = new ScheduledThreadPoolExecutor(1, task -> Loop.daemon(name + "-timer", task));
-    timer.setRemoveOnCancelPolicy(true);
-    tasks = Executors.newCachedThreadPool(task -> Loop.daemon(name + "-leases", task));
     threads =
         Stream.generate(() -> new WorkerThread<>(this)).limit(settings.concurrency()).toList();
-    loop.threads.addAll(threads);
+    threads.forEach(one -> loop.threads.add(one.thread));
+    serving = threads.size();
   }
 
   /** Returns when the threads have ended or are cut off, and the events are given back. */
   void run() {
-    threads.forEach(Thread::start);
-    loop.stop.thenRunAsync(this::onStop, tasks);
-    var served =
-        CompletableFuture.allOf(
-            threads.stream().map(thread -> thread.ended).toArray(CompletableFuture<?>[]::new));
-    var over = CompletableFuture.anyOf(served, loop.cutoff);
-    boolean wasInterrupted = !Time.await(over, Time.NEVER) && Thread.interrupted();
-    if (wasInterrupted) {
+    threads.forEach(one -> one.thread.start());
+    loop.stop.thenRun(this::onStop);
+    loop.cutoff.thenRun(this::announce);
+    boolean wasInterrupted = false;
+    while (!await(() -> serving == 0 || loop.cutoff.isDone(), Time.NEVER)) {
+      wasInterrupted |= Thread.interrupted();
       loop.stop.complete(null);
       threads.forEach(WorkerThread::cancelHandlers);
-      over.join();
     }
     loop.stop.complete(null);
     finish();
     if (wasInterrupted) {
       Thread.currentThread().interrupt();
     }
-    if (failure.get() instanceof Error error) {
-      throw error;
-    }
-    if (failure.get() != null) {
-      throw (RuntimeException) failure.get();
-    }
+    throwFailure();
   }
 
   /** Returns the next event for a thread, which must pass it to {@link #release}, or nothing. */
@@ -107,7 +90,7 @@ final class WorkerRun<E> {
           awaitChange(changes);
         }
         if (held.isPresent() || !goesOn()) {
-          held.ifPresent(begun -> handling.incrementAndGet());
+          handling += held.isPresent() ? 1 : 0;
           return held;
         }
         isFetching = true;
@@ -125,11 +108,16 @@ final class WorkerRun<E> {
   }
 
   /** A thread calls this when it has done all for the event that {@link #next} gave it. */
-  void onHandled() {
-    handling.decrementAndGet();
-    if (!settings.follows()) {
+  synchronized void onHandled() {
+    handling--;
+    if (isFetching && !settings.follows()) {
       announce();
     }
+  }
+
+  synchronized void onThreadEnded() {
+    serving--;
+    notifyAll();
   }
 
   /**
@@ -155,7 +143,7 @@ final class WorkerRun<E> {
     List<Held> all = backlog.all();
     long askedAt = Time.now();
     Set<String> own = consumer.claim(ticketsOf(all));
-    long until = askedAt + terms.leaseMs();
+    long until = askedAt + terms().leaseMs();
     for (Held held : all) {
       held.leasedUntil = until;
       held.isLost = !own.contains(held.delivery.id());
@@ -169,22 +157,32 @@ final class WorkerRun<E> {
 
   /** Runs a task that releases events. A fetch may overtake it, so the worker isn't idle. */
   void asRelease(Runnable task) {
-    releasing.incrementAndGet();
+    synchronized (this) {
+      releasing++;
+    }
     try {
       task.run();
     } finally {
-      releasing.decrementAndGet();
+      synchronized (this) {
+        releasing--;
+      }
     }
   }
 
-  /** Runs the first task on time, and then the second, which may take long. */
-  Future<?> after(long ms, Runnable prompt, Runnable slow) {
-    Runnable both =
+  /** Starts a task, for which the worker's end waits a little. */
+  synchronized void spawn(Runnable task) {
+    Runnable counted =
         () -> {
-          prompt.run();
-          tasks.execute(() -> logFailure(slow));
+          try {
+            logFailure(task);
+          } finally {
+            synchronized (this) {
+              tasks.remove(Thread.currentThread());
+              notifyAll();
+            }
+          }
         };
-    return timer.schedule(both, ms, TimeUnit.MILLISECONDS);
+    tasks.add(Thread.ofVirtual().name("sierradb-leases-" + settings.group().name).start(counted));
   }
 
   /**
@@ -209,7 +207,9 @@ final class WorkerRun<E> {
       }
       Session.LOG.error(
           "the worker of {} has ended", settings.group(), settings.session().redacted(e));
-      failure.compareAndSet(null, e);
+      synchronized (this) {
+        failure = failure == null ? e : failure;
+      }
       loop.stop.complete(null);
     }
   }
@@ -219,21 +219,22 @@ final class WorkerRun<E> {
    * consumer means that the fetch must be repeated, and so doesn't show that the group is drained.
    */
   private void fetch(long seenChanges) {
-    if (terms == null) {
-      terms = consumer.setUp();
-      scheduleRenewals();
-      scheduleWatch(FilterWatch.CHECK_MS);
+    if (terms() == null) {
+      begin(consumer.setUp());
     }
-    int busy = handling.get();
-    Set<String> held =
-        backlog.all().stream().map(one -> one.delivery.id()).collect(Collectors.toSet());
-    // A release is counted before its events leave the backlog, so the count is read last.
-    boolean wasIdle = busy == 0 && held.isEmpty() && releasing.get() == 0;
+    int busy;
+    Set<String> held;
+    boolean wasIdle;
+    synchronized (this) {
+      busy = handling;
+      held = backlog.all().stream().map(one -> one.delivery.id()).collect(Collectors.toSet());
+      wasIdle = busy == 0 && held.isEmpty() && releasing == 0;
+    }
     long askedAt = Time.now();
     long count = (long) settings.batch() * (settings.concurrency() - busy);
     var fetched =
         consumer.fetch((int) Math.min(count, Cursor.PAGE_EVENTS), held, settings.follows());
-    long until = askedAt + terms.leaseMs();
+    long until = askedAt + terms().leaseMs();
     backlog.add(
         fetched.orElse(List.of()).stream().map(one -> new Held(one, keyOf(one), until)).toList());
     if (!settings.follows() && fetched.filter(List::isEmpty).isPresent()) {
@@ -246,32 +247,44 @@ final class WorkerRun<E> {
     }
   }
 
-  /** Renews the leases now, and then several times in each lease. */
-  private synchronized void scheduleRenewals() {
-    long everyMs = Math.max(terms.leaseMs() / RENEWALS_PER_LEASE, 1);
-    Runnable keep = () -> tasks.execute(() -> logFailure(() -> keep(everyMs)));
-    renewals.cancel(false);
-    if (!timer.isShutdown()) {
-      renewals = timer.scheduleWithFixedDelay(keep, 0, everyMs, TimeUnit.MILLISECONDS);
-    }
+  private synchronized void begin(Group.Terms first) {
+    terms = first;
+    spawn(this::keepLeases);
+    spawn(this::watchLease);
   }
 
-  private synchronized void scheduleWatch(long ms) {
-    if (!timer.isShutdown()) {
-      timer.schedule(() -> tasks.execute(this::watch), ms, TimeUnit.MILLISECONDS);
+  /**
+   * Renews the leases several times in each lease, and at once when that gets shorter. It gives the
+   * waiting events back if no handler has begun between two renewals.
+   */
+  private void keepLeases() {
+    while (!isOver()) {
+      long leaseMs = terms().leaseMs();
+      long everyMs = Math.max(leaseMs / RENEWALS_PER_LEASE, 1);
+      long next = Time.now() + everyMs;
+      logFailure(() -> {
+        renew();
+        if (backlog.standsStillFor(everyMs)) {
+          giveBackWaiting();
+        }
+      });
+      await(() -> isOver || terms.leaseMs() < leaseMs, next);
     }
   }
 
   /** Reads the group's lease while handlers run, because a busy worker has no fetch that would. */
-  private void watch() {
-    try {
-      if (handling.get() > 0) {
-        onLease(consumer.readLease());
+  private void watchLease() {
+    long pauseMs = FilterWatch.CHECK_MS;
+    while (!await(() -> isOver, Time.now() + pauseMs)) {
+      try {
+        if (isHandling()) {
+          onLease(consumer.readLease());
+        }
+        pauseMs = FilterWatch.CHECK_MS;
+      } catch (SierraException _) {
+        // A bucket may be down. The next fetch reports what is worse.
+        pauseMs = FilterWatch.PAUSE_MS;
       }
-      scheduleWatch(FilterWatch.CHECK_MS);
-    } catch (SierraException e) {
-      // A bucket may be down. The next fetch reports what is worse.
-      scheduleWatch(FilterWatch.PAUSE_MS);
     }
   }
 
@@ -280,7 +293,7 @@ final class WorkerRun<E> {
     if (leaseMs > 0 && leaseMs < terms.leaseMs()) {
       terms = new Group.Terms(leaseMs, terms.isByStream());
       backlog.all().forEach(held -> held.leasedUntil = 0);
-      scheduleRenewals();
+      notifyAll();
       Session.LOG.warn(
           "the worker of {} adopts the group's shorter lease of {} ms", settings.group(), leaseMs);
     }
@@ -297,74 +310,69 @@ final class WorkerRun<E> {
       return delivery.ticket();
     }
     String stream = new Event<>(delivery.row(), key, Codec.RAW, 0).stream();
-    return terms.isByStream() ? stream : Keys.keyOf(stream).toString();
-  }
-
-  /** Renews the leases, and gives the waiting events back if no handler has begun for this long. */
-  private void keep(long patienceMs) {
-    if (isRenewing.compareAndSet(false, true)) {
-      try {
-        renew();
-        if (backlog.standsStillFor(patienceMs)) {
-          giveBackWaiting();
-        }
-      } finally {
-        isRenewing.set(false);
-      }
-    }
+    return terms().isByStream() ? stream : Keys.keyOf(stream).toString();
   }
 
   private void onStop() {
     announce();
-    logFailure(this::giveBackWaiting);
+    spawn(this::giveBackWaiting);
   }
 
   /**
    * Gives back all events that are left, and ends the threads. After a cutoff, a thread may still
    * be in a handler, in a fetch or in a request that hangs.
    */
-  private void finish() {
-    synchronized (this) {
-      if (isFetching) {
-        awaitChange(changes);
-      }
-    }
+  private synchronized void finish() {
+    await(() -> !isFetching, Time.now() + FETCH_MS_MAX);
     List<String> left = ticketsOf(backlog.takeAll());
-    if (handling.get() > 0) {
+    if (handling > 0) {
       Session.LOG.warn("{} gives back the events of unfinished handlers", settings.group());
     }
-    synchronized (this) {
-      timer.shutdownNow();
-    }
-    tasks.shutdown();
-    threads.forEach(Thread::interrupt);
-    var givenBack = new CompletableFuture<Void>();
-    Loop.daemon("sierradb-shutdown", () -> resign(left, givenBack)).start();
-    if (Time.await(CompletableFuture.anyOf(givenBack, loop.cutoff), Time.NEVER)) {
-      Time.await(givenBack, Time.now() + Loops.GIVE_BACK_MS / 2);
+    isOver = true;
+    notifyAll();
+    threads.forEach(one -> one.thread.interrupt());
+    spawn(() -> resign(left));
+    if (await(() -> tasks.isEmpty() || loop.cutoff.isDone(), Time.NEVER)) {
+      await(tasks::isEmpty, Time.now() + Loops.GIVE_BACK_MS / 2);
     }
   }
 
-  /** Gives the events back, and waits for the releases that other tasks have begun. */
-  private void resign(List<String> tickets, CompletableFuture<Void> done) {
-    try {
-      logFailure(() -> consumer.resign(tickets));
-      if (!tasks.awaitTermination(Loops.GIVE_BACK_MS, TimeUnit.MILLISECONDS)) {
-        tasks.shutdownNow();
-      }
-    } catch (InterruptedException e) {
-      Thread.currentThread().interrupt();
-    } finally {
-      done.complete(null);
+  /** Gives the events back, and ends the other tasks once they have had time for their releases. */
+  private void resign(List<String> tickets) {
+    logFailure(() -> consumer.resign(tickets));
+    synchronized (this) {
+      await(() -> tasks.size() == 1, Time.now() + Loops.GIVE_BACK_MS);
+      tasks.forEach(Thread::interrupt);
+    }
+  }
+
+  private synchronized void throwFailure() {
+    if (failure instanceof Error error) {
+      throw error;
+    }
+    if (failure != null) {
+      throw (RuntimeException) failure;
     }
   }
 
   private void logFailure(Runnable request) {
     try {
       request.run();
-    } catch (SierraException e) {
+    } catch (RuntimeException e) {
       Session.LOG.warn("{} can't keep its leases: {}", settings.group(), e.getMessage());
     }
+  }
+
+  private synchronized Group.Terms terms() {
+    return terms;
+  }
+
+  private synchronized boolean isHandling() {
+    return handling > 0;
+  }
+
+  private synchronized boolean isOver() {
+    return isOver;
   }
 
   private boolean goesOn() {
@@ -376,16 +384,22 @@ final class WorkerRun<E> {
     notifyAll();
   }
 
-  /** Waits until {@code changes} moves on, but only a little longer than a fetch blocks. */
-  private synchronized void awaitChange(long seen) {
-    long until = Time.now() + Cursor.BLOCK_MS + Cursor.BLOCK_MS / 5;
+  private void awaitChange(long seen) {
+    await(() -> changes != seen, Time.now() + FETCH_MS_MAX);
+  }
+
+  /** Returns false if the condition doesn't hold by that time, or after an interrupt. */
+  private synchronized boolean await(BooleanSupplier condition, long until) {
     try {
-      for (long left = until - Time.now(); changes == seen && left > 0; left = until - Time.now()) {
+      for (long left = until - Time.now();
+          left > 0 && !condition.getAsBoolean();
+          left = until - Time.now()) {
         wait(left);
       }
-    } catch (InterruptedException e) {
+    } catch (InterruptedException _) {
       Thread.currentThread().interrupt();
     }
+    return condition.getAsBoolean();
   }
 
   private static List<String> ticketsOf(List<Held> held) {

@@ -11,9 +11,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Future;
 import java.util.concurrent.TimeoutException;
-import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
  * A thread of a consumer group's worker. It takes one event at a time, calls the application's
@@ -29,29 +27,38 @@ import java.util.concurrent.atomic.AtomicBoolean;
  * and the flag is cleared afterwards. So only the handler is interrupted, and finished work can
  * always be committed.
  */
-final class WorkerThread<E> extends Thread {
+final class WorkerThread<E> {
   private static final Set<String> INHERITED =
       Set.of("correlation_id", "traceparent", "tracestate");
 
-  final CompletableFuture<Void> ended = new CompletableFuture<>();
+  final Thread thread;
   private final WorkerRun<E> worker;
   private final Worker.Settings<E> settings;
   private final Session session;
-  private final Object interrupts = new Object();
-  // The call of the handler that is under way, or null.
-  private Object call;
+  // The monitor guards these. The handler's running call completes with whether it is late.
+  private CompletableFuture<Boolean> call;
   private boolean isCancelled;
 
   WorkerThread(WorkerRun<E> worker) {
-    super("sierradb-" + worker.settings.group().name);
-    setDaemon(false); // the threads that a handler starts inherit this
     this.worker = worker;
     settings = worker.settings;
     session = settings.session();
+    String name = "sierradb-" + settings.group().name;
+    thread =
+        settings.isVirtual()
+            ? Thread.ofVirtual().name(name).unstarted(this::serve)
+            : Loop.thread(name, this::serve);
   }
 
-  @Override
-  public void run() {
+  /** Interrupts the running handler, and any later one. */
+  synchronized void cancelHandlers() {
+    isCancelled = true;
+    if (call != null) {
+      thread.interrupt();
+    }
+  }
+
+  private void serve() {
     try {
       for (Optional<Held> next = worker.next(); next.isPresent(); next = worker.next()) {
         Held held = next.get();
@@ -59,28 +66,7 @@ final class WorkerThread<E> extends Thread {
         worker.onHandled();
       }
     } finally {
-      ended.complete(null);
-    }
-  }
-
-  /** Interrupts the running handler, and any later one. */
-  void cancelHandlers() {
-    synchronized (interrupts) {
-      isCancelled = true;
-      if (call != null) {
-        interrupt();
-      }
-    }
-  }
-
-  private void setCall(Object begun) {
-    synchronized (interrupts) {
-      call = begun;
-      if (begun == null) {
-        Thread.interrupted(); // clears it
-      } else if (isCancelled) {
-        interrupt();
-      }
+      worker.onThreadEnded();
     }
   }
 
@@ -173,50 +159,61 @@ final class WorkerThread<E> extends Thread {
   }
 
   /**
-   * Calls the handler under its time limit. The timer releases a late event by itself, since the
+   * Calls the handler under its time limit. A timer releases a late event by itself, since the
    * handler may ignore its interrupt.
    */
   private <T> T inTime(Held held, Callable<T> handler) throws Exception {
-    var isLate = new AtomicBoolean();
-    setCall(isLate);
-    Future<?> timer =
-        settings.handlerTimeoutMs() == Time.NEVER
-            ? null
-            : worker.after(
-                settings.handlerTimeoutMs(), () -> expire(isLate), () -> failIfLate(held, isLate));
+    CompletableFuture<Boolean> isLate = beginCall();
+    if (settings.handlerTimeoutMs() != Time.NEVER) {
+      long until = Time.now() + settings.handlerTimeoutMs();
+      Thread.startVirtualThread(() -> {
+        if (!Time.await(isLate, until) && expire(isLate)) {
+          worker.spawn(() -> failLate(held));
+        }
+      });
+    }
     T result = null;
     try {
       result = handler.call();
     } catch (Exception e) {
-      if (!isLate.get()) {
+      if (!isLate.getNow(false)) {
         throw e;
       }
     } finally {
-      setCall(null);
-      if (timer != null) {
-        timer.cancel(false);
-      }
+      endCall();
     }
-    if (isLate.get()) {
+    if (isLate.join()) {
       throw lateness();
     }
     return result;
   }
 
-  private void expire(AtomicBoolean isLate) {
-    synchronized (interrupts) {
-      if (call == isLate) {
-        isLate.set(true);
-        interrupt();
-      }
+  private synchronized CompletableFuture<Boolean> beginCall() {
+    if (isCancelled) {
+      thread.interrupt();
     }
+    call = new CompletableFuture<>();
+    return call;
   }
 
-  private void failIfLate(Held held, AtomicBoolean isLate) {
-    if (isLate.get()) {
-      worker.asRelease(() -> worker.release(held, false, lateness()));
-      worker.giveBackWaiting();
+  private synchronized void endCall() {
+    call.complete(false);
+    call = null;
+    Thread.interrupted(); // clears it
+  }
+
+  /** Returns false if the call has ended in time after all. */
+  private synchronized boolean expire(CompletableFuture<Boolean> isLate) {
+    boolean isRunning = isLate.complete(true);
+    if (isRunning) {
+      thread.interrupt();
     }
+    return isRunning;
+  }
+
+  private void failLate(Held held) {
+    worker.asRelease(() -> worker.release(held, false, lateness()));
+    worker.giveBackWaiting();
   }
 
   private TimeoutException lateness() {

@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import io.sierradb.Client;
 import io.sierradb.Codec;
 import io.sierradb.Group;
+import io.sierradb.Handler;
 import io.sierradb.NewEvent;
 import io.sierradb.Payload;
 import io.sierradb.testing.SierraExtension;
@@ -14,8 +15,10 @@ import java.net.URI;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -67,6 +70,25 @@ final class ThreadsTest {
       db.project("$all", "0").start(batch -> ofProjection.complete(new Thread(() -> {})));
       assertFalse(ofWorker.get().isDaemon());
       assertFalse(ofProjection.get().isDaemon());
+    }
+  }
+
+  /** No handler returns before all have begun. */
+  @Test
+  void handlersWaitTogetherOnVirtualThreads() {
+    int count = 100;
+    var begun = new CountDownLatch(count);
+    try (var db = Client.builder(NODE.url()).build(Codec.RAW)) {
+      db.append(Collections.nCopies(count, placed("virtual")));
+      Handler<Payload> handler =
+          (view, event) -> {
+            begun.countDown();
+            begun.await();
+            return List.of(placed("virtual-" + Thread.currentThread().isVirtual()));
+          };
+      var worker = db.worker(new Group("virtual", "threads"), handler);
+      worker.concurrency(count).virtualThreads(true).follow(false).run();
+      assertEquals(count, db.read("virtual-true").toList().size());
     }
   }
 
