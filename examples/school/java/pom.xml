@@ -21,7 +21,7 @@
     <dependency>
       <groupId>io.sierradb</groupId>
       <artifactId>sierradb</artifactId>
-      <version>0.2.0</version>
+      <version>0.3.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.Callable;
 import java.util.stream.Stream;
+import org.jspecify.annotations.Nullable;
 
 /**
  * A client of one store, whose events are of the type {@code E}. It is thread-safe, and retries
@@ -189,7 +190,7 @@ public final class Client<E> implements AutoCloseable {
    * Sends the application's own commands as one pipeline. They must be safe to send again, and
    * leave no state on their connection. Their replies are byte arrays, longs, lists and null.
    */
-  public List<Object> execute(List<?>... commands) {
+  public List<@Nullable Object> execute(List<?>... commands) {
     return RawCommands.execute(session, Stream.of(commands).map(Words::new).toList());
   }
 

@@ -1,5 +1,6 @@
 package io.sierradb;
 
+import io.sierradb.internal.JacksonCheck;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
@@ -144,6 +145,7 @@ public final class ClientBuilder {
    * application's events and stored bytes.
    */
   public <E> Client<E> build(Codec<E> codec) {
+    JacksonCheck.run();
     return new Client<>(new Session(this), new Contention.Turns(turnTimeoutMs), codec);
   }
 }

@@ -1,6 +1,8 @@
 package io.sierradb;
 
 import io.sierradb.internal.Refusal;
+import java.time.Duration;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -90,11 +92,13 @@ final class Commit<E> {
       if (!event.tags().isEmpty()) {
         clauses.add("TAGS", String.join(",", event.tags()));
       }
-      if (event.due() != null) {
-        clauses.add("DUE", event.due().toEpochMilli());
+      Instant due = event.due();
+      if (due != null) {
+        clauses.add("DUE", due.toEpochMilli());
       }
-      if (event.delay() != null) {
-        clauses.add("DELAY", event.delay().toMillis());
+      Duration delay = event.delay();
+      if (delay != null) {
+        clauses.add("DELAY", delay.toMillis());
       }
     }
   }

@@ -19,7 +19,7 @@ import java.util.Objects;
  * another's reply. A failure says whether the commands were sent: if not, they have had no effect.
  */
 final class Connection {
-  private static final String VERSION = "0.2.0";
+  private static final String VERSION = "0.3.0";
   // A connection that has answered within this time isn't checked, which saves a system call.
   private static final long FRESH_NS = 500_000;
 

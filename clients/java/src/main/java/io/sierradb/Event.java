@@ -12,6 +12,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
+import org.jspecify.annotations.Nullable;
 
 /**
  * A stored event. It wraps the row in which the server has returned it, whose columns are those of
@@ -193,7 +194,7 @@ public final class Event<E> implements Batch.Item<E> {
       Payload stored = payload();
       Forms.Opened opened = opener.open(stored);
       var open = new Payload(stored.type(), stored.schemaVersion(), opened.payload());
-      return Forms.OF_SEALED_EVENT.with(opened, () -> codec.decode(open));
+      return ScopedValue.where(Forms.OF_SEALED_EVENT, opened).call(() -> codec.decode(open));
     } catch (RuntimeException e) {
       throw discreetly(e);
     }
@@ -225,7 +226,7 @@ public final class Event<E> implements Batch.Item<E> {
   }
 
   @Override
-  public boolean equals(Object other) {
+  public boolean equals(@Nullable Object other) {
     return other instanceof Event<?> that
         && id().equals(that.id())
         && payload().equals(that.payload());

@@ -4,6 +4,7 @@ import java.util.Optional;
 import java.util.function.BiFunction;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
+import org.jspecify.annotations.Nullable;
 
 /**
  * Says how a state follows from events: an initial state, and a function that applies one event.
@@ -11,10 +12,11 @@ import java.util.stream.Stream;
  * <p>A fold remembers where in the application's code it was made. That place and the state's class
  * are its identity, by which a snapshot, a cached state, is told from those of other folds.
  */
-public record Fold<S, E>(Supplier<S> initial, BiFunction<S, Event<E>, S> evolve) {
+public record Fold<S extends @Nullable Object, E>(
+    Supplier<S> initial, BiFunction<S, Event<E>, S> evolve) {
   /** An {@code evolve} with the place in the application's code that has made its fold. */
-  private record Placed<S, E>(BiFunction<S, Event<E>, S> evolve, String place)
-      implements BiFunction<S, Event<E>, S> {
+  private record Placed<S extends @Nullable Object, E>(
+      BiFunction<S, Event<E>, S> evolve, String place) implements BiFunction<S, Event<E>, S> {
     @Override
     public S apply(S state, Event<E> event) {
       return evolve.apply(state, event);
@@ -31,7 +33,8 @@ public record Fold<S, E>(Supplier<S> initial, BiFunction<S, Event<E>, S> evolve)
    * Makes a fold over the events' decoded data. It skips erased events, which have lost their
    * content. The codec decides whether an unknown type is skipped or fails.
    */
-  public static <S, E> Fold<S, E> of(Supplier<S> initial, BiFunction<S, E, S> evolve) {
+  public static <S extends @Nullable Object, E> Fold<S, E> of(
+      Supplier<S> initial, BiFunction<S, E, S> evolve) {
     return new Fold<>(
         initial,
         (state, event) -> {

@@ -2,32 +2,17 @@ package io.sierradb;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import com.google.gson.Gson;
-import com.google.gson.GsonBuilder;
-import com.google.gson.JsonParseException;
-import com.google.gson.JsonSerializer;
-import com.google.gson.ToNumberPolicy;
-import com.google.gson.reflect.TypeToken;
-import com.google.gson.stream.JsonReader;
-import com.google.gson.stream.JsonToken;
 import io.sierradb.internal.Forms;
 import io.sierradb.internal.JsonScanner;
 import io.sierradb.internal.JsonScanner.Member;
 import io.sierradb.internal.Refusal;
-import java.io.IOException;
-import java.io.StringReader;
-import java.math.BigDecimal;
-import java.time.temporal.TemporalAccessor;
 import java.util.Arrays;
-import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.Optional;
-import java.util.Set;
 import java.util.StringJoiner;
-import java.util.TreeMap;
+import org.jspecify.annotations.Nullable;
 
 /**
  * An event's metadata: usually a JSON object, but any bytes can be stored. It is immutable.
@@ -54,21 +39,6 @@ public final class Metadata {
       ("{\"" + SEALED + "\":" + SEALED_VERSION + "}").getBytes(UTF_8);
   private static final byte[][] SEALED_NAME = {SEALED.getBytes(UTF_8)};
   private static final byte[][] SCHEMA_NAME = {"schema_version".getBytes(UTF_8)};
-  private static final JsonSerializer<Object> NO_PERSONAL =
-      (field, type, context) -> {
-        throw personalRefusal();
-      };
-  private static final TypeToken<Map<String, Object>> OBJECT = new TypeToken<>() {};
-  private static final Gson JSON =
-      new GsonBuilder()
-          .serializeNulls()
-          .registerTypeHierarchyAdapter(Personal.class, NO_PERSONAL)
-          .disableHtmlEscaping()
-          .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
-          .create();
-  // Keeps the digits of numbers that are written again.
-  private static final Gson EXACT =
-      JSON.newBuilder().setObjectToNumberStrategy(ToNumberPolicy.LAZILY_PARSED_NUMBER).create();
 
   private final byte[] bytes;
   private final Origin origin;
@@ -84,9 +54,7 @@ public final class Metadata {
 
   /** Takes strings, numbers, booleans, UUIDs, times, enums, and lists and maps of them. */
   public static Metadata of(Map<String, ?> values) {
-    return values.isEmpty()
-        ? NONE
-        : new Metadata(JSON.toJson(plain(values)).getBytes(UTF_8), Origin.VALUES);
+    return values.isEmpty() ? NONE : new Metadata(MetadataJson.write(values), Origin.VALUES);
   }
 
   /** Makes metadata of raw bytes, to which hooks add nothing. */
@@ -102,8 +70,8 @@ public final class Metadata {
    * Parses the bytes. The map is empty unless they are a JSON object. Numbers are longs and
    * doubles.
    */
-  public Map<String, Object> asMap() {
-    return parse(JSON).orElse(Map.of());
+  public Map<String, @Nullable Object> asMap() {
+    return parse(false).orElse(Map.of());
   }
 
   /** Adds entries, unless this is raw bytes or no JSON object. The own entries win. */
@@ -112,7 +80,7 @@ public final class Metadata {
       return this;
     }
     var merged = new HashMap<String, Object>(added);
-    Optional<Map<String, Object>> own = parse(EXACT);
+    Optional<Map<String, Object>> own = parse(true);
     own.ifPresent(merged::putAll);
     return own.isPresent() ? of(merged) : this;
   }
@@ -150,7 +118,7 @@ public final class Metadata {
     }
     var values =
         new HashMap<>(
-            parse(EXACT)
+            parse(true)
                 .orElseThrow(() ->
                     new IllegalArgumentException(
                         "an event with a schema version needs a JSON object as its metadata")));
@@ -200,54 +168,17 @@ public final class Metadata {
     return new String(bytes, start, end - start, UTF_8);
   }
 
-  private static Refusal personalRefusal() {
+  static Refusal personalRefusal() {
     return new Refusal(
         "metadata is stored plain, so it can't have a Personal, or the name $personal or $sealed: put personal fields into the payload, and reject those names in a user's input");
   }
 
-  private Optional<Map<String, Object>> parse(Gson parser) {
-    if (bytes.length == 0) {
-      return Optional.of(Map.of());
-    }
-    try {
-      String text = toString().strip();
-      if (!text.startsWith("{")) {
-        return Optional.empty();
-      }
-      var reader = new JsonReader(new StringReader(text)); // unlike fromJson, it isn't lenient
-      Map<String, Object> values = parser.getAdapter(OBJECT).read(reader);
-      return reader.peek() == JsonToken.END_DOCUMENT ? Optional.of(values) : Optional.empty();
-    } catch (IOException | JsonParseException e) {
-      return Optional.empty();
-    }
-  }
-
-  /**
-   * Prepares a value for JSON, and sorts maps and sets: a repeated append needs the same bytes, and
-   * {@code Map.of} has no fixed order.
-   */
-  private static Object plain(Object value) {
-    if (value instanceof Map<?, ?> map) {
-      if (map.keySet().stream().anyMatch(Personal.class::isInstance)) {
-        throw personalRefusal();
-      }
-      var sorted = new TreeMap<String, Object>();
-      map.forEach((name, item) -> sorted.put(name.toString(), plain(item)));
-      return sorted;
-    }
-    if (value instanceof Set<?> set) {
-      return plain(set.stream().sorted(Comparator.comparing(Objects::toString)).toList());
-    }
-    if (value instanceof List<?> list) {
-      return list.stream().map(Metadata::plain).toList();
-    }
-    return value instanceof TemporalAccessor || value instanceof BigDecimal
-        ? value.toString()
-        : value;
+  private Optional<Map<String, Object>> parse(boolean keepsDigits) {
+    return bytes.length == 0 ? Optional.of(Map.of()) : MetadataJson.read(toString(), keepsDigits);
   }
 
   @Override
-  public boolean equals(Object other) {
+  public boolean equals(@Nullable Object other) {
     return other instanceof Metadata that && Arrays.equals(bytes, that.bytes);
   }
 

@@ -4,13 +4,19 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Objects;
+import org.jspecify.annotations.Nullable;
 
 /**
  * An event to append. With a time or a delay, which are otherwise null, it is a schedule: the
  * server appends it then, unless its stream gets another event first.
  */
 public record NewEvent<E>(
-    String stream, E data, Metadata metadata, List<String> tags, Instant due, Duration delay) {
+    String stream,
+    E data,
+    Metadata metadata,
+    List<String> tags,
+    @Nullable Instant due,
+    @Nullable Duration delay) {
   public NewEvent {
     Objects.requireNonNull(stream, "stream");
     Objects.requireNonNull(data, "data");

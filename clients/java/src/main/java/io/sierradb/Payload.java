@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.util.Arrays;
 import java.util.Objects;
+import org.jspecify.annotations.Nullable;
 
 /** An event's content as it is stored. The first schema version is 1. */
 public record Payload(String type, int schemaVersion, byte[] bytes) {
@@ -16,7 +17,7 @@ public record Payload(String type, int schemaVersion, byte[] bytes) {
   }
 
   @Override
-  public boolean equals(Object other) {
+  public boolean equals(@Nullable Object other) {
     return other instanceof Payload that
         && type.equals(that.type)
         && schemaVersion == that.schemaVersion

@@ -10,6 +10,7 @@ import java.util.OptionalDouble;
 import java.util.OptionalInt;
 import java.util.OptionalLong;
 import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
 
 /**
  * A field of an event that belongs to one person, its subject. The client stores the value
@@ -27,16 +28,16 @@ public final class Personal<T> {
   public final String $personal;
 
   // Serialisers skip transient fields, and also the synthetic one in which a closure has the value.
-  private final transient Supplier<T> closure;
-  private final transient String sealedText;
+  private final transient Supplier<@Nullable T> closure;
+  private final transient @Nullable String sealedText;
 
-  private Personal(String subject, T value, String sealedText) {
+  private Personal(String subject, @Nullable T value, @Nullable String sealedText) {
     $personal = subject;
     this.sealedText = sealedText;
     closure =
         new Supplier<>() {
           @Override
-          public T get() {
+          public @Nullable T get() {
             return value;
           }
         };
@@ -46,7 +47,7 @@ public final class Personal<T> {
    * Marks a value, or with null a forgotten one. The subject stays visible, so use a random id. It
    * has 1 to 128 letters, digits or characters of <code>_.-{}</code>. An empty Optional is refused.
    */
-  public static <T> Personal<T> of(String subject, T value) {
+  public static <T> Personal<T> of(String subject, @Nullable T value) {
     if (isEmptyOptional(value)) {
       throw new Refusal(
           "an empty Optional would be stored as null, which means forgotten: leave the field out,"
@@ -68,7 +69,7 @@ public final class Personal<T> {
    * Returns null if the subject is forgotten. Throws a {@link DecodingException} if the field is
    * sealed.
    */
-  public T value() {
+  public @Nullable T value() {
     Readings.note($personal, isSealed() || content() != null);
     return isForgotten() ? null : content();
   }
@@ -88,7 +89,7 @@ public final class Personal<T> {
   }
 
   @Override
-  public boolean equals(Object other) {
+  public boolean equals(@Nullable Object other) {
     return other instanceof Personal<?> that
         && Objects.equals($personal, that.$personal)
         && Objects.equals(sealedText, that.sealedText)
@@ -107,14 +108,14 @@ public final class Personal<T> {
     return text;
   }
 
-  private static boolean isEmptyOptional(Object value) {
+  private static boolean isEmptyOptional(@Nullable Object value) {
     return Optional.empty().equals(value)
         || OptionalInt.empty().equals(value)
         || OptionalLong.empty().equals(value)
         || OptionalDouble.empty().equals(value);
   }
 
-  private T content() {
+  private @Nullable T content() {
     if (closure == null) {
       throw new Refusal(
           "this Personal has lost its value, because a serialiser such as Gson has built it by"

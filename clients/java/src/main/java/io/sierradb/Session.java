@@ -59,7 +59,7 @@ final class Session {
 
   /** Calls a hook that sees the application's exceptions, and tells it whether to redact them. */
   <T> T inHook(Callable<T> hook) throws Exception {
-    return hasSecret() ? Redaction.IN_HOOK.with(true, hook::call) : hook.call();
+    return hasSecret() ? ScopedValue.where(Redaction.IN_HOOK, true).call(hook::call) : hook.call();
   }
 
   /** Returns the deadline of a call that begins now. */

@@ -2,8 +2,6 @@ package io.sierradb;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import com.google.gson.JsonElement;
-import com.google.gson.JsonParser;
 import io.sierradb.Loader.Read;
 import io.sierradb.internal.Forms;
 import io.sierradb.internal.Readings;
@@ -14,6 +12,8 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.function.LongFunction;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.json.JsonMapper;
 
 /**
  * Caches the state of a fold over one stream in snapshots, which are events of a second stream, its
@@ -139,7 +139,7 @@ record SnapshotCache<S, E>(
   /**
    * Returns nothing unless the events that a snapshot was made of are still the same. A restore
    * reuses versions, so ids are compared. A copy of a store keeps the ids, but the token says
-   * nothing about its erasures, so positions are compared too. The snapshots of 0.5.0 have none.
+   * nothing about its erasures, so positions are compared too.
    */
   private Optional<Read<E>> readBehind(Map<String, Object> origin, LongFunction<Read<E>> readFrom) {
     if (!options.schema().equals(origin.get("schema_version"))
@@ -152,11 +152,10 @@ record SnapshotCache<S, E>(
       return Optional.empty();
     }
     Event<E> last = read.events().get(0);
-    String position = Long.toString(last.position());
     boolean holds =
         last.id().toString().equals(origin.get("event_id"))
             && Objects.equals(read.firstVersion(), origin.get("first"))
-            && position.equals(origin.getOrDefault("position", position))
+            && Long.toString(last.position()).equals(origin.get("position"))
             && commitIfIntact(token, List.of());
     return holds ? Optional.of(read.withoutFirstEvent()) : Optional.empty();
   }
@@ -172,9 +171,8 @@ record SnapshotCache<S, E>(
   }
 
   /**
-   * Tells whether another fold has stored this snapshot. One from another language or an older
-   * library is judged only by its shape: it needs the initial state's kind of JSON value, and all
-   * its keys.
+   * Tells whether another fold has stored this snapshot. One from another language is judged only
+   * by its shape: it needs the initial state's kind of JSON value, and all its keys.
    */
   private boolean isOfOtherFold(Event<Payload> snapshot, String own) {
     if (snapshot.metadata().asMap().get("fold") instanceof String stated
@@ -185,12 +183,13 @@ record SnapshotCache<S, E>(
     if (initial == null) {
       return false;
     }
-    JsonElement start = JsonParser.parseString(new String(options.dump().apply(initial), UTF_8));
-    JsonElement stored = JsonParser.parseString(snapshot.payload().text());
-    if (start.isJsonObject() && stored.isJsonObject()) {
-      return !stored.getAsJsonObject().keySet().containsAll(start.getAsJsonObject().keySet());
+    JsonNode start = JsonMapper.shared().readTree(options.dump().apply(initial));
+    JsonNode stored = JsonMapper.shared().readTree(snapshot.payload().bytes());
+    if (start.isObject() && stored.isObject()) {
+      return !stored.propertyNames().containsAll(start.propertyNames());
     }
-    return !start.isJsonNull() && start.getClass() != stored.getClass();
+    boolean areScalars = start.isValueNode() && stored.isValueNode() && !stored.isNull();
+    return !start.isNull() && !areScalars && start.getNodeType() != stored.getNodeType();
   }
 
   private Optional<Folded<S, E>> foldOn(Event<Payload> snapshot, Read<E> rest) {

@@ -4,6 +4,7 @@ import io.sierradb.internal.Readings;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.function.Function;
+import org.jspecify.annotations.Nullable;
 
 /**
  * Says how the state that a fold computes from a stream's events is cached in snapshots. The state
@@ -14,7 +15,7 @@ import java.util.function.Function;
  * @param every after how many events a snapshot is stored
  * @param dump turns the state into JSON
  */
-public record Snapshots<S>(
+public record Snapshots<S extends @Nullable Object>(
     Object schema, int every, Function<S, byte[]> dump, Function<byte[], S> load) {
   public Snapshots {
     Checks.atLeast(1, "every", every);

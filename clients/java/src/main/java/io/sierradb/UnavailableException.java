@@ -1,5 +1,7 @@
 package io.sierradb;
 
+import org.jspecify.annotations.Nullable;
+
 /**
  * No node could serve the request before the deadline. This call has stored nothing, so try again
  * later.
@@ -7,7 +9,7 @@ package io.sierradb;
 public final class UnavailableException extends SierraException {
   private static final long serialVersionUID = 1;
 
-  public UnavailableException(String message, Throwable cause) {
+  public UnavailableException(String message, @Nullable Throwable cause) {
     super(message, cause);
   }
 }

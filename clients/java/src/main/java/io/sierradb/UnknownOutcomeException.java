@@ -1,6 +1,7 @@
 package io.sierradb;
 
 import java.util.Optional;
+import org.jspecify.annotations.Nullable;
 
 /**
  * The request may have taken effect, but no reply has told. Repeat it with the same idempotency key
@@ -9,14 +10,15 @@ import java.util.Optional;
 public final class UnknownOutcomeException extends SierraException {
   private static final long serialVersionUID = 1;
 
-  private final transient AppendOptions retry;
+  private final transient @Nullable AppendOptions retry;
 
-  public UnknownOutcomeException(String message, Throwable cause) {
+  public UnknownOutcomeException(String message, @Nullable Throwable cause) {
     this(message, cause, null);
   }
 
   /** The options that repeat the append may be null. */
-  public UnknownOutcomeException(String message, Throwable cause, AppendOptions retry) {
+  public UnknownOutcomeException(
+      String message, @Nullable Throwable cause, @Nullable AppendOptions retry) {
     super(message, cause);
     this.retry = retry;
   }

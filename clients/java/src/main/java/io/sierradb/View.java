@@ -10,6 +10,7 @@ import java.util.Map;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.BooleanSupplier;
+import org.jspecify.annotations.Nullable;
 
 /**
  * What an application's decider or handler reads through. Its new events are stored only if nothing
@@ -81,7 +82,7 @@ public final class View<E> {
    * Returns the state after all of a stream's events. Throws a {@link MissingEventsException} if
    * the stream is trimmed.
    */
-  public <S> S fold(String stream, Fold<S, E> fold) {
+  public <S extends @Nullable Object> S fold(String stream, Fold<S, E> fold) {
     return foldAll(stream, fold).state();
   }
 
@@ -89,7 +90,8 @@ public final class View<E> {
    * Folds from the newest snapshot, a cached state, if that is still valid, and stores a new one if
    * that is due.
    */
-  public <S> S fold(String stream, Fold<S, E> fold, Snapshots<S> snapshots) {
+  public <S extends @Nullable Object> S fold(
+      String stream, Fold<S, E> fold, Snapshots<S> snapshots) {
     var source = Source.of(stream);
     SnapshotCache<S, E> cache = loader.cacheOf(stream, fold, snapshots).orElse(null);
     if (cache == null) {
@@ -111,7 +113,7 @@ public final class View<E> {
    * Returns the state after all matching events. A query has no snapshots, since an erasure
    * wouldn't find them.
    */
-  public <S> S fold(Query query, Fold<S, E> fold) {
+  public <S extends @Nullable Object> S fold(Query query, Fold<S, E> fold) {
     return fold.apply(fold.initial().get(), read(query));
   }
 

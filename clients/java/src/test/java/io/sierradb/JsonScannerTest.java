@@ -1,5 +1,8 @@
 package io.sierradb;
 
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+import static java.nio.charset.StandardCharsets.UTF_16;
+import static java.nio.charset.StandardCharsets.UTF_16LE;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -22,8 +25,9 @@ import java.util.StringJoiner;
 import org.junit.jupiter.api.Test;
 
 /**
- * Fuzzes the scanner against Jackson's parser, with random JSON and corrupted copies of it. Both
- * must accept the same bytes, and see the same objects, names and values.
+ * Fuzzes the scanner against the parser of Jackson 2 on decoded text, with random JSON and
+ * corrupted copies of it. Both must accept the same bytes, and see the same objects, names and
+ * values.
  */
 final class JsonScannerTest {
   private static final JsonFactory JACKSON = new JsonFactory();
@@ -81,6 +85,31 @@ final class JsonScannerTest {
     String json = "[{\"a\":".repeat(200_000) + form + "}]".repeat(200_000);
     assertEquals(1, Forms.in(json.getBytes(UTF_8)).all().size());
     assertFalse(Forms.hasReservedName((json + "]").getBytes(UTF_8)));
+  }
+
+  @Test
+  void nothingThatJsonAllowsHidesAForm() {
+    String large = "1".repeat(100_000);
+    for (String member :
+        List.of(
+            "'a':" + large,
+            "'a':0." + large + "e" + large,
+            "'" + large + "':'" + large + "'",
+            "'\\ud800':'\\uDC00'",
+            "'\\uDC00ë🙂':'\\\\ud800'")) {
+      String json = "{" + member + ",'b':{'$sealed':'c1:AAAA'}}";
+      byte[] bytes = json.replace('\'', '"').getBytes(UTF_8);
+      Forms.Form form = Forms.in(bytes).boxes().getFirst();
+      assertEquals(List.of(bytes.length - 22, bytes.length - 1), List.of(form.start(), form.end()));
+    }
+  }
+
+  @Test
+  void onlyUtf8WithoutAMarkIsJson() {
+    for (var charset : List.of(UTF_16, UTF_16LE, ISO_8859_1)) {
+      assertFalse(JsonScanner.isJson("[\"ë\"]".getBytes(charset)), charset::name);
+    }
+    assertFalse(JsonScanner.isJson("\uFEFF[]".getBytes(UTF_8)));
   }
 
   @Test

@@ -18,21 +18,8 @@ import com.fasterxml.jackson.annotation.JsonSubTypes;
 import com.fasterxml.jackson.annotation.JsonTypeInfo;
 import com.fasterxml.jackson.annotation.JsonUnwrapped;
 import com.fasterxml.jackson.annotation.JsonValue;
-import com.fasterxml.jackson.annotation.PropertyAccessor;
-import com.fasterxml.jackson.core.JsonFactoryBuilder;
-import com.fasterxml.jackson.core.SerializableString;
-import com.fasterxml.jackson.core.io.CharacterEscapes;
-import com.fasterxml.jackson.core.io.IOContext;
-import com.fasterxml.jackson.core.io.OutputDecorator;
-import com.fasterxml.jackson.databind.MapperFeature;
-import com.fasterxml.jackson.databind.ObjectMapper;
-import com.fasterxml.jackson.databind.PropertyNamingStrategies;
-import com.fasterxml.jackson.databind.SerializationFeature;
-import com.fasterxml.jackson.databind.json.JsonMapper;
-import com.fasterxml.jackson.databind.jsontype.BasicPolymorphicTypeValidator;
 import com.google.gson.GsonBuilder;
 import io.sierradb.internal.Forms;
-import io.sierradb.jackson.JacksonCodec;
 import io.sierradb.jackson.JsonCodec;
 import java.io.FilterOutputStream;
 import java.io.IOException;
@@ -49,10 +36,20 @@ import java.util.Random;
 import java.util.function.Function;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
-import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
+import tools.jackson.core.SerializableString;
+import tools.jackson.core.io.CharacterEscapes;
+import tools.jackson.core.io.IOContext;
+import tools.jackson.core.io.OutputDecorator;
+import tools.jackson.core.json.JsonFactory;
 import tools.jackson.core.json.JsonWriteFeature;
 import tools.jackson.databind.DefaultTyping;
+import tools.jackson.databind.MapperFeature;
+import tools.jackson.databind.ObjectMapper;
+import tools.jackson.databind.PropertyNamingStrategies;
+import tools.jackson.databind.SerializationFeature;
+import tools.jackson.databind.json.JsonMapper;
+import tools.jackson.databind.jsontype.BasicPolymorphicTypeValidator;
 
 /**
  * Shows without a server that an event is refused, or none of its personal values is in its bytes,
@@ -178,53 +175,44 @@ final class SealingTest {
     assertTrue(sealed > 100 && refused > 100, sealed + " sealed, " + refused + " refused");
   }
 
-  /** The bits are those of {@link #mapper2}, which has further ones that can't be read back. */
+  /** The bits are those of {@link #mapper}, which has further ones that can't be read back. */
   @Test
   void ordinarySettingsSealAndReadBack() {
     for (int bits : new int[] {0, 21, 42, 63}) {
-      var strict =
-          Stream.of(mapper2(bits), mapper3(bits)).map(one -> JsonCodec.of(Shop.class, one));
-      Stream.concat(strict, Stream.of(JacksonCodec.of(Shop.class, mapper3(bits))))
-          .forEach(codec -> {
-            for (Shop event :
-                List.of(placed(), new Flat(new Inner(Personal.of("c1", address()))))) {
-              byte[] bytes = seal(codec, event);
-              assertFalse(leaks(bytes));
-              assertEquals(event, open(codec, event, bytes));
-            }
-          });
+      var codec = JsonCodec.of(Shop.class, mapper(bits));
+      for (Shop event : List.of(placed(), new Flat(new Inner(Personal.of("c1", address()))))) {
+        byte[] bytes = seal(codec, event);
+        assertFalse(leaks(bytes));
+        assertEquals(event, open(codec, event, bytes));
+      }
     }
   }
 
   @Test
   void theRootMayBeAField() {
-    for (Object mapper : List.of(mapper2(0), mapper3(0))) {
-      var codec = JsonCodec.of(Shop.class, mapper);
-      var event = new Root(Personal.of("c1", MARK));
-      assertEquals(event, open(codec, event, seal(codec, event)));
-    }
+    var codec = JsonCodec.of(Shop.class, mapper(0));
+    var event = new Root(Personal.of("c1", MARK));
+    assertEquals(event, open(codec, event, seal(codec, event)));
   }
 
   @Test
   void whatWouldCopyOrLoseAValueIsRefusedEvenUnchecked() {
     var field = Personal.of("c1", MARK);
-    for (Object mapper : List.of(mapper2(0), mapper3(0))) {
-      var codec = JsonCodec.of(Shop.class, mapper).unchecked();
-      for (Shop event :
-          List.of(
-              new Computed(field),
-              new Bare(field),
-              new Raw(field),
-              new Unwrapped(Personal.of("c1", address())),
-              new Keyed(Map.of(field, 1)),
-              new Untyped(Personal.of("c1", field)),
-              new Untyped(Personal.of("c1", new Nothing())),
-              new Untyped(Personal.of("c1", new Snippet(MARK))),
-              new Untyped(Personal.sealed("c1:AAAA")))) {
-        assertThrows(IllegalArgumentException.class, () -> seal(codec, event), event::toString);
-      }
+    var codec = JsonCodec.of(Shop.class, mapper(0)).unchecked();
+    for (Shop event :
+        List.of(
+            new Computed(field),
+            new Bare(field),
+            new Raw(field),
+            new Unwrapped(Personal.of("c1", address())),
+            new Keyed(Map.of(field, 1)),
+            new Untyped(Personal.of("c1", field)),
+            new Untyped(Personal.of("c1", new Nothing())),
+            new Untyped(Personal.of("c1", new Snippet(MARK))),
+            new Untyped(Personal.sealed("c1:AAAA")))) {
+      assertThrows(IllegalArgumentException.class, () -> seal(codec, event), event::toString);
     }
-    var binary = JsonCodec.of(Shop.class, mapper2(256)).unchecked();
+    var binary = JsonCodec.of(Shop.class, mapper(256)).unchecked();
     assertThrows(IllegalArgumentException.class, () -> seal(binary, placed()));
     assertThrows(IllegalArgumentException.class, () -> binary.encode(placed()));
   }
@@ -235,13 +223,13 @@ final class SealingTest {
     var everyField = new GsonBuilder().excludeFieldsWithModifiers().create();
     assertFalse(everyField.toJson(field).contains(MARK));
     assertEquals("Personal[c1]", field.toString());
+    var older = new com.fasterxml.jackson.databind.ObjectMapper();
     for (int bits = 0; bits < 256; bits += 97) {
-      ObjectMapper two = mapper2(bits);
-      var three = mapper3(bits);
-      seal(JsonCodec.of(Shop.class, two).unchecked(), new Untyped(1)); // must not teach the mapper
+      ObjectMapper own = mapper(bits);
+      seal(JsonCodec.of(Shop.class, own).unchecked(), new Untyped(1)); // must not teach the mapper
       for (Function<Object, String> write :
           List.<Function<Object, String>>of(
-              one -> two.valueToTree(one).toString(), three::writeValueAsString)) {
+              one -> older.valueToTree(one).toString(), own::writeValueAsString)) {
         String text;
         try {
           text = write.apply(new Untyped(field));
@@ -265,7 +253,9 @@ final class SealingTest {
             form -> Forms.open(form.subject(), KEY.open(new Boxes(), form.box())));
     var payload = new Payload(like.getClass().getSimpleName(), open);
     var opened = new Forms.Opened(open, Forms.countIn(open));
-    return Forms.OF_SEALED_EVENT.with(opened, () -> codec.decode(payload)).orElseThrow();
+    return ScopedValue.where(Forms.OF_SEALED_EVENT, opened)
+        .call(() -> codec.decode(payload))
+        .orElseThrow();
   }
 
   /** Looks through escapes, and through the zeros of UTF-16 and of the binary factory. */
@@ -280,11 +270,10 @@ final class SealingTest {
 
   private Codec<Shop> anyCodec(int run) {
     int bits = random.nextInt(256) | (run == 2 ? 256 : 0);
-    var json = JsonCodec.of(Shop.class, run % 2 == 0 ? mapper2(bits) : mapper3(bits));
+    var json = JsonCodec.of(Shop.class, mapper(bits));
     return switch (run / 2) {
       case 0, 1, 2 -> json.unchecked();
-      case 3 -> json;
-      case 4 -> JacksonCodec.of(Shop.class, mapper3(bits));
+      case 3, 4 -> json;
       default ->
           converting(
               json,
@@ -363,41 +352,15 @@ final class SealingTest {
   }
 
   /** Each bit turns a setting on. */
-  private static ObjectMapper mapper2(int bits) {
-    var factory = new JsonFactoryBuilder();
+  private static ObjectMapper mapper(int bits) {
+    var factory = JsonFactory.builder();
     if ((bits & 1) != 0) {
-      factory.characterEscapes(new EscapeAll2());
+      factory.characterEscapes(new EscapeAll());
     }
     if ((bits & 256) != 0) {
       factory.outputDecorator(new Binary());
     }
     var builder = JsonMapper.builder(factory.build());
-    if ((bits & 2) != 0) {
-      builder.visibility(PropertyAccessor.FIELD, Visibility.ANY);
-    }
-    if ((bits & 4) != 0) {
-      builder.defaultPropertyInclusion(
-          JsonInclude.Value.construct(Include.NON_NULL, Include.NON_NULL));
-    }
-    if ((bits & 8) != 0) {
-      builder.propertyNamingStrategy(PropertyNamingStrategies.UPPER_SNAKE_CASE);
-    }
-    if ((bits & 16) != 0) {
-      builder.activateDefaultTyping(
-          BasicPolymorphicTypeValidator.builder().allowIfSubType("").build(),
-          ObjectMapper.DefaultTyping.NON_FINAL,
-          JsonTypeInfo.As.PROPERTY);
-    }
-    return builder
-        .configure(SerializationFeature.INDENT_OUTPUT, (bits & 32) != 0)
-        .configure(MapperFeature.USE_ANNOTATIONS, (bits & 192) != 192)
-        .configure(SerializationFeature.WRAP_ROOT_VALUE, (bits & 192) == 64)
-        .configure(SerializationFeature.WRITE_SINGLE_ELEM_ARRAYS_UNWRAPPED, (bits & 192) == 128)
-        .build();
-  }
-
-  private static tools.jackson.databind.ObjectMapper mapper3(int bits) {
-    var builder = tools.jackson.databind.json.JsonMapper.builder();
     if ((bits & 2) != 0) {
       builder.changeDefaultVisibility(visible -> visible.withFieldVisibility(Visibility.ANY));
     }
@@ -406,26 +369,24 @@ final class SealingTest {
           old -> JsonInclude.Value.construct(Include.NON_NULL, Include.NON_NULL));
     }
     if ((bits & 8) != 0) {
-      builder.propertyNamingStrategy(
-          tools.jackson.databind.PropertyNamingStrategies.UPPER_SNAKE_CASE);
+      builder.propertyNamingStrategy(PropertyNamingStrategies.UPPER_SNAKE_CASE);
     }
     if ((bits & 16) != 0) {
       builder.activateDefaultTyping(
-          tools.jackson.databind.jsontype.BasicPolymorphicTypeValidator.builder()
-              .allowIfSubType("")
-              .build(),
+          BasicPolymorphicTypeValidator.builder().allowIfSubType("").build(),
           DefaultTyping.NON_FINAL,
           JsonTypeInfo.As.PROPERTY);
     }
     return builder
-        .configure(JsonWriteFeature.ESCAPE_NON_ASCII, (bits & 1) != 0)
-        .configure(tools.jackson.databind.SerializationFeature.INDENT_OUTPUT, (bits & 32) != 0)
-        .configure(tools.jackson.databind.MapperFeature.USE_ANNOTATIONS, (bits & 192) != 192)
-        .configure(JsonWriteFeature.QUOTE_PROPERTY_NAMES, (bits & 192) != 64)
+        .configure(JsonWriteFeature.QUOTE_PROPERTY_NAMES, (bits & 224) != 96)
+        .configure(SerializationFeature.INDENT_OUTPUT, (bits & 32) != 0)
+        .configure(MapperFeature.USE_ANNOTATIONS, (bits & 192) != 192)
+        .configure(SerializationFeature.WRAP_ROOT_VALUE, (bits & 192) == 64)
+        .configure(SerializationFeature.WRITE_SINGLE_ELEM_ARRAYS_UNWRAPPED, (bits & 192) == 128)
         .build();
   }
 
-  private static final class EscapeAll2 extends CharacterEscapes {
+  private static final class EscapeAll extends CharacterEscapes {
     private static final long serialVersionUID = 1;
 
     @Override

@@ -43,7 +43,7 @@ public final class Forms {
   public static final String SEALED = "$sealed";
 
   /** Is bound while a codec decodes an event whose metadata has {@code sealed_version}. */
-  public static final Scoped<Opened> OF_SEALED_EVENT = new Scoped<>();
+  public static final ScopedValue<Opened> OF_SEALED_EVENT = ScopedValue.newInstance();
 
   private static final byte[][] NAMES = {OPEN.getBytes(UTF_8), SEALED.getBytes(UTF_8)};
   private static final int SUBJECT_LENGTH_MAX = 128;
@@ -71,9 +71,8 @@ public final class Forms {
 
   /** Counts a payload's forms. The payload that the client has just opened needs no scan. */
   public static int countIn(byte[] payload) {
-    Opened opened = OF_SEALED_EVENT.get();
-    if (opened != null && opened.payload == payload) {
-      return opened.forms;
+    if (OF_SEALED_EVENT.isBound() && OF_SEALED_EVENT.get().payload == payload) {
+      return OF_SEALED_EVENT.get().forms;
     }
     return mayBeIn(payload) ? in(payload).all.size() : 0;
   }

@@ -1,21 +1,30 @@
 package io.sierradb.internal;
 
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.lang.invoke.MethodHandles;
 import java.lang.invoke.VarHandle;
-import java.nio.ByteBuffer;
 import java.nio.ByteOrder;
-import java.nio.charset.CharacterCodingException;
+import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.HexFormat;
 import java.util.List;
 import java.util.Optional;
+import tools.jackson.core.JacksonException;
+import tools.jackson.core.JsonParser;
+import tools.jackson.core.JsonToken;
+import tools.jackson.core.ObjectReadContext;
+import tools.jackson.core.StreamReadConstraints;
+import tools.jackson.core.json.JsonFactory;
 
 /**
  * Finds the objects of UTF-8 JSON (RFC 8259), and where their members lie, so that a caller can
  * replace some bytes and leave all others alone. It takes linear time, and doesn't recurse.
+ *
+ * <p>Jackson's parser does the work. It must accept exactly what the grammar does, or personal
+ * fields that another language has sealed would go unnoticed. So it has no limits of depth or
+ * length.
  */
 public final class JsonScanner {
   /** A member begins with its name, whose escapes are decoded here, and ends with its value. */
@@ -26,9 +35,7 @@ public final class JsonScanner {
 
     /** Returns the value if it is a string. */
     public Optional<String> text(byte[] json) {
-      return json[valueStart] == '"'
-          ? Optional.of(unquote(json, valueStart, end))
-          : Optional.empty();
+      return json[valueStart] == '"' ? Optional.of(unquote(json, valueStart)) : Optional.empty();
     }
   }
 
@@ -38,80 +45,78 @@ public final class JsonScanner {
     void visit(int start, int end, List<Member> members);
   }
 
-  /** An array or an object that has begun, and the object's member that is being read. */
-  private static final class Container {
-    final Container owner;
-    final int start;
-    final boolean isObject;
-    final List<Member> members = new ArrayList<>();
-    String name;
-    int nameStart;
-    int valueStart;
-
-    Container(Container owner, int start, boolean isObject) {
-      this.owner = owner;
-      this.start = start;
-      this.isObject = isObject;
-    }
+  /** Gets each token with its bounds. The end of a name is unspecified. */
+  @FunctionalInterface
+  private interface TokenVisitor {
+    void visit(JsonToken token, int start, int end, boolean isInObject);
   }
 
-  private static final String ESCAPES = "\"\\/bfnrt";
-  private static final String ESCAPED = "\"\\/\b\f\n\r\t";
-  private static final int END = -1;
+  private static final JsonFactory FACTORY =
+      JsonFactory.builder()
+          .disable(JsonFactory.Feature.CANONICALIZE_PROPERTY_NAMES)
+          .streamReadConstraints(
+              StreamReadConstraints.builder()
+                  .maxNestingDepth(Integer.MAX_VALUE)
+                  .maxNameLength(Integer.MAX_VALUE)
+                  .maxNumberLength(Integer.MAX_VALUE)
+                  .maxStringLength(Integer.MAX_VALUE)
+                  .build())
+          .build();
   private static final long EACH_BYTE = 0x0101010101010101L;
   private static final VarHandle WORDS =
       MethodHandles.byteArrayViewVarHandle(long[].class, ByteOrder.LITTLE_ENDIAN);
 
-  private final byte[] json;
-  private final Visitor visitor; // null if nobody needs the objects
-  private int at;
-  private Container open;
-
-  private JsonScanner(byte[] json, Visitor visitor) {
-    this.json = json;
-    this.visitor = visitor;
-  }
+  private JsonScanner() {}
 
   /** Returns false unless the bytes are JSON. The visitor may have got objects even then. */
   public static boolean scan(byte[] json, Visitor visitor) {
-    return new JsonScanner(json, visitor).readDocument();
+    var starts = new ArrayDeque<Integer>(); // of the members and the containers that have begun
+    var objects = new ArrayDeque<List<Member>>();
+    return walk(
+        json,
+        (token, start, end, isInObject) -> {
+          if (token == JsonToken.START_OBJECT) {
+            objects.push(new ArrayList<>());
+          }
+          if (token == JsonToken.PROPERTY_NAME || token.isStructStart()) {
+            starts.push(start);
+            return;
+          }
+          int valueStart = token.isStructEnd() ? starts.pop() : start;
+          if (token == JsonToken.END_OBJECT) {
+            visitor.visit(valueStart, end, objects.pop());
+          }
+          if (isInObject) {
+            int nameStart = starts.pop();
+            String name = unquote(json, nameStart);
+            objects.element().add(new Member(name, nameStart, valueStart, end));
+          }
+        });
   }
 
-  /** Does the same without collecting members, which takes most of a scan's time. */
   public static boolean isJson(byte[] json) {
-    return scan(json, null);
+    return walk(json, (_, _, _, _) -> {});
   }
 
   /** Returns the outermost members, or nothing unless the bytes are a JSON object. */
   public static Optional<List<Member>> membersOf(byte[] json) {
-    var last = new ArrayList<Member>();
-    var scanner =
-        new JsonScanner(
-            json,
-            (start, end, members) -> {
-              last.clear();
-              last.addAll(members);
-            });
-    scanner.skipSpace();
-    return scanner.peek() == '{' && scanner.readDocument() ? Optional.of(last) : Optional.empty();
+    var objects = new ArrayList<List<Member>>();
+    boolean isObject =
+        new String(json, ISO_8859_1).stripLeading().startsWith("{")
+            && scan(json, (_, _, members) -> objects.add(members));
+    return isObject ? Optional.of(objects.getLast()) : Optional.empty();
   }
 
   /** Returns the decoded strings of valid JSON, with or without the names of its members. */
   public static List<String> stringsOf(byte[] json, boolean withNames) {
     var strings = new ArrayList<String>();
-    var scanner = new JsonScanner(json, null);
-    while (scanner.peek() != END) {
-      int start = scanner.at;
-      if (!scanner.readString()) {
-        scanner.at++;
-        continue;
-      }
-      int end = scanner.at;
-      scanner.skipSpace();
-      if (withNames || scanner.peek() != ':') {
-        strings.add(unquote(json, start, end));
-      }
-    }
+    walk(
+        json,
+        (token, start, _, _) -> {
+          if (token == JsonToken.VALUE_STRING || (withNames && token == JsonToken.PROPERTY_NAME)) {
+            strings.add(unquote(json, start));
+          }
+        });
     return strings;
   }
 
@@ -174,192 +179,50 @@ public final class JsonScanner {
         && Arrays.equals(json, at, at + text.length, text, 0, text.length);
   }
 
-  /** Each turn begins at a value, and ends at the next one. */
-  private boolean readDocument() {
-    skipSpace();
-    do {
-      boolean isObject = peek() == '{';
-      if (isObject || peek() == '[') {
-        open = new Container(open, at++, isObject);
-        skipSpace();
-        if (!close()) {
-          if (!beginItem()) {
-            return false;
-          }
-          continue;
-        }
-      } else if (!readScalar()) {
-        return false;
-      }
+  /**
+   * Returns false unless the bytes are JSON. The parser gets one character for each byte, so its
+   * offsets are those of the bytes, and it guesses no encoding. It would refuse a name with a lone
+   * surrogate, which JSON allows, so it gets other escapes in their place.
+   */
+  private static boolean walk(byte[] json, TokenVisitor visitor) {
+    if (!Arrays.equals(json, new String(json, UTF_8).getBytes(UTF_8))) {
+      return false;
+    }
+    String text = new String(json, ISO_8859_1).replace("\\ud", "\\ue").replace("\\uD", "\\uE");
+    try (JsonParser in = parserOf(text)) {
       do {
-        endItem();
-      } while (open != null && close());
-      if (open != null && !(take(',') && beginItem())) {
-        return false;
-      }
-    } while (open != null);
-    return at == json.length;
-  }
-
-  /** Reads up to the value of an array's or an object's next item. */
-  private boolean beginItem() {
-    skipSpace();
-    if (!open.isObject) {
-      return true;
-    }
-    open.nameStart = at;
-    if (!readString()) {
-      return false;
-    }
-    open.name = visitor == null ? null : unquote(json, open.nameStart, at);
-    skipSpace();
-    boolean hasColon = take(':');
-    skipSpace();
-    open.valueStart = at;
-    return hasColon;
-  }
-
-  private void endItem() {
-    if (open != null && open.isObject && visitor != null) {
-      open.members.add(new Member(open.name, open.nameStart, open.valueStart, at));
-    }
-    skipSpace();
-  }
-
-  /** Ends the innermost container if its closing bracket comes next. */
-  private boolean close() {
-    if (!take(open.isObject ? '}' : ']')) {
-      return false;
-    }
-    if (open.isObject && visitor != null) {
-      visitor.visit(open.start, at, open.members);
-    }
-    open = open.owner;
-    return true;
-  }
-
-  private boolean readScalar() {
-    return switch (peek()) {
-      case '"' -> readString();
-      case 't' -> readWord("true");
-      case 'f' -> readWord("false");
-      case 'n' -> readWord("null");
-      default -> readNumber();
-    };
-  }
-
-  private boolean readWord(String word) {
-    return word.chars().allMatch(this::take);
-  }
-
-  private boolean readNumber() {
-    take('-');
-    if (!(take('0') || readDigits()) || (take('.') && !readDigits())) {
-      return false;
-    }
-    if (!take('e') && !take('E')) {
-      return true;
-    }
-    if (!take('+')) {
-      take('-');
-    }
-    return readDigits();
-  }
-
-  private boolean readDigits() {
-    int start = at;
-    while (peek() >= '0' && peek() <= '9') {
-      at++;
-    }
-    return at > start;
-  }
-
-  private boolean readString() {
-    int start = at;
-    boolean isAscii = true;
-    if (!take('"')) {
-      return false;
-    }
-    for (int next = skipPlain(); next >= ' '; next = skipPlain()) {
-      at++;
-      if (next == '"') {
-        return isAscii || isUtf8(start, at);
-      }
-      if (next == '\\' && !readEscape()) {
-        return false;
-      }
-      isAscii &= next < 0x80;
-    }
-    return false;
-  }
-
-  /** Skips a string's ASCII characters that need no escape, and returns the byte after them. */
-  private int skipPlain() {
-    int end = at;
-    while (end < json.length && json[end] >= ' ' && json[end] != '"' && json[end] != '\\') {
-      end++;
-    }
-    at = end;
-    return peek();
-  }
-
-  private boolean readEscape() {
-    if (!take('u')) {
-      return ESCAPES.indexOf(peek()) >= 0 && take(peek());
-    }
-    for (int digits = 0; digits < 4; digits++, at++) {
-      if (!HexFormat.isHexDigit(peek())) {
-        return false;
-      }
-    }
-    return true;
-  }
-
-  private boolean isUtf8(int start, int end) {
-    try {
-      UTF_8.newDecoder().decode(ByteBuffer.wrap(json, start, end - start));
-      return true;
-    } catch (CharacterCodingException e) {
+        JsonToken token = in.nextToken();
+        if (token == null) {
+          return false;
+        }
+        int start = (int) in.currentTokenLocation().getCharOffset();
+        in.finishToken();
+        int end = (int) in.currentLocation().getCharOffset();
+        visitor.visit(token, start, end, in.streamReadContext().inObject());
+      } while (!in.streamReadContext().inRoot());
+      return in.nextToken() == null;
+    } catch (JacksonException _) {
       return false;
     }
   }
 
-  /** Decodes a valid string, whose bounds include its quotes. */
-  private static String unquote(byte[] json, int start, int end) {
-    String text = new String(json, start + 1, end - start - 2, UTF_8);
+  /** Decodes the valid string that begins here, with its quote. */
+  private static String unquote(byte[] json, int start) {
+    int end = start + 1;
+    while (json[end] != '"') {
+      end += json[end] == '\\' ? 2 : 1;
+    }
+    String text = new String(json, start + 1, end - start - 1, UTF_8);
     if (text.indexOf('\\') < 0) {
       return text;
     }
-    var plain = new StringBuilder();
-    for (int at = 0; at < text.length(); at++) {
-      if (text.charAt(at) != '\\') {
-        plain.append(text.charAt(at));
-      } else if (text.charAt(++at) == 'u') {
-        plain.append((char) HexFormat.fromHexDigits(text, at + 1, at + 5));
-        at += 4;
-      } else {
-        plain.append(ESCAPED.charAt(ESCAPES.indexOf(text.charAt(at))));
-      }
-    }
-    return plain.toString();
-  }
-
-  private void skipSpace() {
-    for (int next = peek(); next == ' ' || next == '\n' || next == '\r' || next == '\t'; ) {
-      at++;
-      next = peek();
+    try (JsonParser in = parserOf('"' + text + '"')) {
+      in.nextToken();
+      return in.getString();
     }
   }
 
-  private boolean take(int expected) {
-    boolean isNext = peek() == expected;
-    if (isNext) {
-      at++;
-    }
-    return isNext;
-  }
-
-  private int peek() {
-    return at < json.length ? json[at] & 0xff : END;
+  private static JsonParser parserOf(String text) {
+    return FACTORY.createParser(ObjectReadContext.empty(), text.toCharArray());
   }
 }

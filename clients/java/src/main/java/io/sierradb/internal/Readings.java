@@ -17,7 +17,7 @@ public final class Readings {
 
   private static final Comparator<Reading> ORDER =
       Comparator.comparing(Reading::subject).thenComparing(Reading::hasValue);
-  private static final Scoped<Readings> CURRENT = new Scoped<>();
+  private static final ScopedValue<Readings> CURRENT = ScopedValue.newInstance();
   private static final ThreadLocal<long[]> IN_THREAD = ThreadLocal.withInitial(() -> new long[1]);
 
   private final List<Reading> noted = new ArrayList<>();
@@ -26,7 +26,7 @@ public final class Readings {
   private int forForms;
 
   public static boolean isCounting() {
-    return CURRENT.get() != null;
+    return CURRENT.isBound();
   }
 
   /** Returns how many readings this thread has ever made. A fold compares it before and after. */
@@ -41,25 +41,22 @@ public final class Readings {
 
   public static void note(String subject, boolean hasValue) {
     noteInThread();
-    Readings current = CURRENT.get();
-    if (current != null) {
-      current.noted.add(new Reading(subject, hasValue));
+    if (isCounting()) {
+      CURRENT.get().noted.add(new Reading(subject, hasValue));
     }
   }
 
   /** Notes the text of a Personal, which a codec may log, but must not store for the value. */
   public static void notePrinted(String text) {
-    Readings current = CURRENT.get();
-    if (current != null) {
-      current.printed.add(text);
+    if (isCounting()) {
+      CURRENT.get().printed.add(text);
     }
   }
 
   /** Notes that the library's own serialiser makes a reading, to write its open form. */
   public static void noteForm() {
-    Readings current = CURRENT.get();
-    if (current != null) {
-      current.forForms++;
+    if (isCounting()) {
+      CURRENT.get().forForms++;
     }
   }
 
@@ -81,7 +78,7 @@ public final class Readings {
 
   /** Notes the readings of this thread's work here, and in no enclosing count. */
   public <T> T during(Supplier<T> work) {
-    return CURRENT.with(this, work::get);
+    return ScopedValue.where(CURRENT, this).call(work::get);
   }
 
   /** Adds these readings to the enclosing count. */
@@ -92,13 +89,12 @@ public final class Readings {
 
   /** Tells the enclosing count whose values a downcaster has read, and so may store plain. */
   public void passOnUnwrapped() {
-    Readings current = CURRENT.get();
-    if (current != null) {
+    if (isCounting()) {
       noted.stream()
           .filter(Reading::hasValue)
           .map(Reading::subject)
-          .forEach(current.unwrapped::add);
-      current.printed.addAll(printed);
+          .forEach(CURRENT.get().unwrapped::add);
+      CURRENT.get().printed.addAll(printed);
     }
   }
 

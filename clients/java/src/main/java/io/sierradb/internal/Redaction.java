@@ -9,7 +9,7 @@ import java.util.Set;
  */
 public final class Redaction extends Exception {
   /** Is bound while such a client calls a hook that encloses the application's code. */
-  public static final Scoped<Boolean> IN_HOOK = new Scoped<>();
+  public static final ScopedValue<Boolean> IN_HOOK = ScopedValue.newInstance();
 
   private static final long serialVersionUID = 1;
   private static final int CAUSES_MAX = 16;

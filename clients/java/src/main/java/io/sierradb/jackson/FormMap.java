@@ -9,7 +9,6 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.function.Predicate;
 
 /**
  * A personal field's form as an upcaster of {@link JsonCodec} gets it. Printing hides the value. An
@@ -26,19 +25,19 @@ final class FormMap extends AbstractMap<String, Object> {
   static Map<String, Object> guarding(Map<?, ?> plain) {
     var copy = new LinkedHashMap<String, Object>();
     plain.forEach((name, item) -> copy.put("" + name, guardingAny(item)));
-    return isForm(copy.size(), copy::containsKey) ? new FormMap(copy) : copy;
+    return isForm(copy) ? new FormMap(copy) : copy;
   }
 
-  /** Tells whether an object of this size, which has these names, is an open or a sealed form. */
-  static boolean isForm(int size, Predicate<String> has) {
-    return size == 2
-        ? has.test(Forms.OPEN) && has.test(Forms.VALUE)
-        : size == 1 && has.test(Forms.SEALED) && Forms.OF_SEALED_EVENT.get() != null;
+  /** Tells whether an object is an open or a sealed form. */
+  private static boolean isForm(Map<String, Object> object) {
+    return object.size() == 2
+        ? object.containsKey(Forms.OPEN) && object.containsKey(Forms.VALUE)
+        : object.size() == 1 && object.containsKey(Forms.SEALED) && Forms.OF_SEALED_EVENT.isBound();
   }
 
   /** Checks an upcaster's access to a form's member. The error omits the name, which is data. */
-  static void checkAccess(Object name, boolean isPresent) {
-    if (!isPresent) {
+  private void checkAccess(Object name) {
+    if (!members.containsKey(name)) {
       throw new Refusal(
           "an upcaster asks a personal field for a member that it lacks: look within its member"
               + " value, which needs a client with the secret");
@@ -57,13 +56,13 @@ final class FormMap extends AbstractMap<String, Object> {
 
   @Override
   public Object get(Object name) {
-    checkAccess(name, members.containsKey(name));
+    checkAccess(name);
     return members.get(name);
   }
 
   @Override
   public Object remove(Object name) {
-    checkAccess(name, members.containsKey(name));
+    checkAccess(name);
     return members.remove(name);
   }
 

@@ -6,6 +6,7 @@ import io.sierradb.Payload;
 import io.sierradb.Personal;
 import io.sierradb.Snapshots;
 import io.sierradb.internal.Forms;
+import io.sierradb.internal.JacksonCheck;
 import io.sierradb.internal.Readings;
 import io.sierradb.internal.Refusal;
 import java.util.ArrayList;
@@ -18,11 +19,13 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.UnaryOperator;
+import org.jspecify.annotations.Nullable;
 import org.slf4j.LoggerFactory;
+import tools.jackson.databind.ObjectMapper;
 
 /**
- * Stores the records of a sealed interface as JSON, by Jackson 3 if the application has it, and
- * otherwise by Jackson 2. An event's type is its record's simple name, or its {@link JsonTypeName}.
+ * Stores the records of a sealed interface as JSON, by Jackson 3. An event's type is its record's
+ * simple name, or its {@link JsonTypeName}.
  *
  * <p>It refuses an event that wouldn't be read back without loss, now or after {@code forget}, with
  * an IllegalArgumentException. It fails on a field that looks renamed: the stored JSON has an
@@ -41,10 +44,8 @@ import org.slf4j.LoggerFactory;
  */
 public final class JsonCodec<E> implements Codec<E> {
   private static final byte[] NO_FIELDS = {'{', '}'};
-  private static final int WARNINGS_MAX = 1000;
 
   private final Json json;
-  private final boolean isStrict;
   private final boolean readsBack;
   private final Map<Class<?>, Schema<E>> schemas = new HashMap<>();
   // The classes by their names and their aliases.
@@ -52,17 +53,14 @@ public final class JsonCodec<E> implements Codec<E> {
   private final Set<String> ignored = new HashSet<>();
   private final Set<String> warnings = ConcurrentHashMap.newKeySet();
 
-  /** A codec that isn't strict only warns of what may be a mistake. */
-  JsonCodec(Class<E> sealed, Json json, boolean isStrict) {
+  private JsonCodec(Class<E> sealed, Json json) {
     this.json = json;
-    this.isStrict = isStrict;
     readsBack = true;
     collect(sealed);
   }
 
   private JsonCodec(JsonCodec<E> other, boolean readsBack) {
     json = other.json;
-    isStrict = other.isStrict;
     this.readsBack = readsBack;
     schemas.putAll(other.schemas);
     classes.putAll(other.classes);
@@ -75,12 +73,13 @@ public final class JsonCodec<E> implements Codec<E> {
    * order of {@code Set.of} differs between JVMs.
    */
   public static <E> JsonCodec<E> of(Class<E> sealed) {
-    return new JsonCodec<>(sealed, Json.ofClasspath(), true);
+    JacksonCheck.run();
+    return new JsonCodec<>(sealed, new Json(Json.defaultMapper()));
   }
 
-  /** Takes the application's ObjectMapper, of Jackson 2 or 3. */
-  public static <E> JsonCodec<E> of(Class<E> sealed, Object mapper) {
-    return new JsonCodec<>(sealed, Json.of(mapper), true);
+  /** Takes the application's mapper, and works on a copy of it. */
+  public static <E> JsonCodec<E> of(Class<E> sealed, ObjectMapper mapper) {
+    return new JsonCodec<>(sealed, new Json(mapper));
   }
 
   /**
@@ -89,8 +88,8 @@ public final class JsonCodec<E> implements Codec<E> {
    * #writing}.
    */
   public JsonCodec<E> withUpcaster(
-      Class<? extends E> kind, int from, UnaryOperator<Map<String, Object>> upcaster) {
-    return withJsonUpcaster(kind, from, onJson(upcaster));
+      Class<? extends E> kind, int from, UnaryOperator<Map<String, @Nullable Object>> upcaster) {
+    return with(schemaOf(kind).withUpcaster(from, onJson(upcaster)));
   }
 
   /** Returns a codec that writes the newest schema version, which all instances must know. */
@@ -103,7 +102,9 @@ public final class JsonCodec<E> implements Codec<E> {
    * downcaster may move or drop a Personal, but an event is refused if it reads a value.
    */
   public JsonCodec<E> writing(
-      Class<? extends E> kind, int version, UnaryOperator<Map<String, Object>> downcaster) {
+      Class<? extends E> kind,
+      int version,
+      UnaryOperator<Map<String, @Nullable Object>> downcaster) {
     return with(schemaOf(kind).writing(version, onPersonals(kind, downcaster, false)));
   }
 
@@ -113,7 +114,9 @@ public final class JsonCodec<E> implements Codec<E> {
    * forgotten subject.
    */
   public JsonCodec<E> writingPlain(
-      Class<? extends E> kind, int version, UnaryOperator<Map<String, Object>> downcaster) {
+      Class<? extends E> kind,
+      int version,
+      UnaryOperator<Map<String, @Nullable Object>> downcaster) {
     return with(schemaOf(kind).writing(version, onPersonals(kind, downcaster, true)));
   }
 
@@ -145,7 +148,7 @@ public final class JsonCodec<E> implements Codec<E> {
    * Returns options that cache a stream's computed state after every 100 events. The schema names
    * that state, as in "balance 1", and must change with it.
    */
-  public <S> Snapshots<S> snapshots(Class<S> state, Object schema) {
+  public <S extends @Nullable Object> Snapshots<S> snapshots(Class<S> state, Object schema) {
     return new Snapshots<>(schema, 100, this::dump, bytes -> json.read(bytes, state));
   }
 
@@ -156,7 +159,7 @@ public final class JsonCodec<E> implements Codec<E> {
     // The written version is 0 until the application has chosen one.
     int version = schema.writtenVersion() == 0 ? schema.newest() : schema.writtenVersion();
     if (schema.writtenVersion() == 0 && version > 1) {
-      doubt(
+      throw new IllegalStateException(
           "instances without its upcaster can't read %s in schema version %s"
                   .formatted(type, version)
               + ": choose the version with JsonCodec.writing");
@@ -165,7 +168,7 @@ public final class JsonCodec<E> implements Codec<E> {
     byte[] bytes = write(trip, schema, event);
     try {
       if (readsBack) {
-        Readings.uncounted(() -> check(trip, type, event, schema.upcast(bytes, version)));
+        Readings.uncounted(() -> trip.check(type, event, schema.upcast(bytes, version)));
       }
     } catch (IllegalArgumentException loss) {
       if (schema.downcaster() == null) {
@@ -193,15 +196,14 @@ public final class JsonCodec<E> implements Codec<E> {
               + " exactly a subject in $personal, and value");
     }
     // In other events, the reserved names are ordinary ones, unless they meet a Personal.
-    boolean hasForms =
-        Forms.OF_SEALED_EVENT.get() != null || payload.schemaVersion() < schema.newest();
+    boolean hasForms = Forms.OF_SEALED_EVENT.isBound() || payload.schemaVersion() < schema.newest();
     int forms = hasForms ? Forms.countIn(bytes) : 0;
     if (forms > 1 && payload.schemaVersion() < schema.newest() && Forms.in(bytes).hasNested()) {
       throw new Refusal(
           payload.type()
               + " has a personal field within another: an upcaster must wrap only plain values");
     }
-    if (payload.schemaVersion() < schema.newest() && Forms.OF_SEALED_EVENT.get() != null) {
+    if (payload.schemaVersion() < schema.newest() && Forms.OF_SEALED_EVENT.isBound()) {
       bytes = new StoredFields(json, stored).enforceOn(bytes);
     }
     try {
@@ -222,7 +224,8 @@ public final class JsonCodec<E> implements Codec<E> {
   @Override
   public void onSkipped(String type) {
     if (!ignored.contains(type)) {
-      doubt("a fold meets the unknown type " + type + ": use JsonCodec.withAlias or ignoring");
+      throw new IllegalStateException(
+          "a fold meets the unknown type " + type + ": use JsonCodec.withAlias or ignoring");
     }
   }
 
@@ -231,10 +234,6 @@ public final class JsonCodec<E> implements Codec<E> {
     return readsBack
         ? schemas.values().stream().mapToInt(Schema::newest).max().orElse(1)
         : Codec.super.newestSchemaVersion();
-  }
-
-  JsonCodec<E> withJsonUpcaster(Class<? extends E> kind, int from, UnaryOperator<byte[]> upcaster) {
-    return with(schemaOf(kind).withUpcaster(from, upcaster));
   }
 
   /** Returns the bytes of the written version. The client counts the readings that made them. */
@@ -271,14 +270,11 @@ public final class JsonCodec<E> implements Codec<E> {
       PersonalJson.checkTyped(type, json.readPlain(bytes), PersonalJson.review(json, event));
     }
     if (known == null) {
-      findRenaming(type, bytes, event)
-          .map(found -> found + ": add an upcaster, or @JsonIgnoreProperties")
-          .ifPresent(text -> {
-            if (isStrict && forms > 0) {
-              throw new Refusal(text);
-            }
-            doubt(text);
-          });
+      Optional<String> renaming = findRenaming(type, bytes, event);
+      if (renaming.isPresent()) {
+        String text = renaming.get() + ": add an upcaster, or @JsonIgnoreProperties";
+        throw forms > 0 ? new Refusal(text) : new IllegalStateException(text);
+      }
     }
     return event;
   }
@@ -294,28 +290,13 @@ public final class JsonCodec<E> implements Codec<E> {
     }
   }
 
-  private void check(RoundTrip trip, String type, E event, byte[] bytes) {
-    try {
-      trip.check(type, event, bytes);
-    } catch (IllegalArgumentException loss) {
-      if (isStrict) {
-        throw loss;
-      }
-      new LenientRoundTrip(json, trip.readings).check(type, event, bytes);
-      doubt(
-          type
-              + " is stored, but its annotations or the mapper change it. If that is intended,"
-              + " the codec's unchecked() saves the time of this check");
-    }
-  }
-
   private JsonCodec<E> with(Schema<E> schema) {
     var changed = new JsonCodec<>(this, readsBack);
     changed.schemas.put(schema.kind(), schema);
     return changed;
   }
 
-  private UnaryOperator<byte[]> onJson(UnaryOperator<Map<String, Object>> convert) {
+  private UnaryOperator<byte[]> onJson(UnaryOperator<Map<String, @Nullable Object>> convert) {
     return bytes -> {
       var plain = (Map<?, ?>) json.readPlain(bytes);
       return json.writePlain(
@@ -325,7 +306,7 @@ public final class JsonCodec<E> implements Codec<E> {
 
   /** A downcaster that reads no value can't copy one. Writing its result reads each value once. */
   private UnaryOperator<byte[]> onPersonals(
-      Class<?> kind, UnaryOperator<Map<String, Object>> downcaster, boolean isPlain) {
+      Class<?> kind, UnaryOperator<Map<String, @Nullable Object>> downcaster, boolean isPlain) {
     String name = "the downcaster of " + kind.getSimpleName();
     return bytes -> {
       if (!(PersonalJson.withPersonals(json.readPlain(bytes)) instanceof Map<?, ?> newest)) {
@@ -354,15 +335,8 @@ public final class JsonCodec<E> implements Codec<E> {
     return fields;
   }
 
-  private void doubt(String text) {
-    if (isStrict) {
-      throw new IllegalStateException(text);
-    }
-    warnOnce(text);
-  }
-
   private void warnOnce(String text) {
-    if (warnings.size() < WARNINGS_MAX && warnings.add(text)) {
+    if (warnings.add(text)) {
       LoggerFactory.getLogger("io.sierradb").warn("{}", text);
     }
   }

@@ -4,7 +4,6 @@ import io.sierradb.Personal;
 import io.sierradb.internal.Forms;
 import io.sierradb.internal.Readings;
 import io.sierradb.internal.Refusal;
-import io.sierradb.internal.Scoped;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.LinkedHashMap;
@@ -13,8 +12,8 @@ import java.util.Map;
 import java.util.function.Supplier;
 
 /**
- * Has what the codecs do for personal fields with either version of Jackson. Plain values are the
- * maps, lists and scalars of {@link Json#readPlain}.
+ * Has what the codec does for personal fields. Plain values are the maps, lists and scalars of
+ * {@link Json#readPlain}.
  *
  * <p>A review writes a decoded event again, to compare it with the stored JSON. There each Personal
  * has the further member TYPED, which tells it from a map that has taken a form.
@@ -22,8 +21,8 @@ import java.util.function.Supplier;
 final class PersonalJson {
   static final String TYPED = "$typed";
 
-  private static final Scoped<Boolean> IN_REVIEW = new Scoped<>();
-  private static final Scoped<List<Personal<?>>> DECODED = new Scoped<>();
+  private static final ScopedValue<Boolean> IN_REVIEW = ScopedValue.newInstance();
+  private static final ScopedValue<List<Personal<?>>> DECODED = ScopedValue.newInstance();
 
   /** Collects the members of a form for a deserialiser. */
   static final class Members {
@@ -48,14 +47,14 @@ final class PersonalJson {
 
     Personal<?> toPersonal() {
       boolean isOpen = names.size() == 2 && names.containsAll(List.of(Forms.OPEN, Forms.VALUE));
-      boolean isSealed = names.equals(List.of(Forms.SEALED)) && Forms.OF_SEALED_EVENT.get() != null;
+      boolean isSealed = names.equals(List.of(Forms.SEALED)) && Forms.OF_SEALED_EVENT.isBound();
       if (text == null || !(isOpen || isSealed)) {
         throw new Refusal(
             "a Personal meets a plain value, or a box that no client has opened: add an upcaster"
                 + " that marks older values, and decode by Event.data");
       }
       Personal<?> field = isOpen ? Personal.of(text, value) : Personal.sealed(text);
-      if (DECODED.get() != null) {
+      if (DECODED.isBound()) {
         DECODED.get().add(field);
       }
       return field;
@@ -65,7 +64,7 @@ final class PersonalJson {
   private PersonalJson() {}
 
   static boolean isInReview() {
-    return IN_REVIEW.get() != null;
+    return IN_REVIEW.isBound();
   }
 
   /** Returns the value that a serialiser writes. */
@@ -76,7 +75,7 @@ final class PersonalJson {
 
   /** Returns the plain value of an event's review. */
   static Object review(Json json, Object event) {
-    return json.readPlain(IN_REVIEW.with(true, () -> json.write(event)));
+    return json.readPlain(ScopedValue.where(IN_REVIEW, true).call(() -> json.write(event)));
   }
 
   /** Reads JSON, and adds each Personal that the mapper makes to the list, unless that is null. */
@@ -85,7 +84,7 @@ final class PersonalJson {
       return read.get();
     }
     decoded.clear();
-    return DECODED.with(decoded, read::get);
+    return ScopedValue.where(DECODED, decoded).call(read::get);
   }
 
   static boolean isTyped(Object reviewed) {

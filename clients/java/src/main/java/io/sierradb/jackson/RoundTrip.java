@@ -27,10 +27,10 @@ import java.util.stream.IntStream;
  * objects pass at once. Others are compared part by part, since not every class has an {@code
  * equals}. An instance serves one event.
  */
-sealed class RoundTrip permits LenientRoundTrip {
+final class RoundTrip {
   private static final String UNCHECKED = ". The codec's unchecked() stores it as it is";
 
-  final Json json;
+  private final Json json;
 
   /** The personal values that {@link #write} has read. If there are any, errors quote nothing. */
   final Readings readings;
@@ -92,7 +92,7 @@ sealed class RoundTrip permits LenientRoundTrip {
     }
   }
 
-  void compareSameClass(String path, Object given, Object back) {
+  private void compareSameClass(String path, Object given, Object back) {
     if (isOfJdk(given)) {
       refuseUnless(isSameValue(given, back), path);
     } else if (owners.add(given)) {
@@ -102,11 +102,6 @@ sealed class RoundTrip permits LenientRoundTrip {
         owners.remove(given);
       }
     }
-  }
-
-  /** Tells whether the comparison skips this field of an object of the class {@code owner}. */
-  boolean isLeftOut(Field field, Class<?> owner) {
-    return field.isAnnotationPresent(JsonIgnore.class);
   }
 
   /** The path within a value stays out of the error, since it may have a map's keys. */
@@ -171,7 +166,7 @@ sealed class RoundTrip permits LenientRoundTrip {
     for (Class<?> kind = given.getClass(); kind != null; kind = kind.getSuperclass()) {
       for (Field field : kind.getDeclaredFields()) {
         boolean isState = (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0;
-        if (isState && !isLeftOut(field, given.getClass()) && field.trySetAccessible()) {
+        if (isState && !field.isAnnotationPresent(JsonIgnore.class) && field.trySetAccessible()) {
           try {
             compare(path + "." + field.getName(), field.get(given), field.get(back));
           } catch (IllegalAccessException e) {

@@ -20,6 +20,7 @@ import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import org.jspecify.annotations.Nullable;
 
 /**
  * Traces decisions, appends and workers' handlers as OpenTelemetry spans. New events get the {@code
@@ -48,7 +49,8 @@ public class TracingHooks implements Hooks {
   }
 
   @Override
-  public <T> T calling(String method, String stream, Callable<T> next) throws Exception {
+  public <T extends @Nullable Object> T calling(
+      String method, @Nullable String stream, Callable<T> next) throws Exception {
     String category = stream == null ? "" : categoryOf(stream);
     SpanBuilder span =
         tracer
@@ -60,7 +62,8 @@ public class TracingHooks implements Hooks {
   }
 
   @Override
-  public <T> T handling(Event<?> event, Callable<T> next) throws Exception {
+  public <T extends @Nullable Object> T handling(Event<?> event, Callable<T> next)
+      throws Exception {
     Context parent =
         W3CTraceContextPropagator.getInstance()
             .extract(Context.root(), event.metadata().asMap(), new Texts());
@@ -86,7 +89,7 @@ public class TracingHooks implements Hooks {
     } catch (Exception | Error e) {
       if (!(e instanceof RetryLaterException)) {
         String type = e.getClass().getName();
-        if (Redaction.IN_HOOK.get() == null) {
+        if (!Redaction.IN_HOOK.isBound()) {
           span.recordException(e);
         } else {
           span.recordException(

@@ -7,7 +7,7 @@ import io.sierradb.CommandId;
 import io.sierradb.Fold;
 import io.sierradb.Hooks;
 import io.sierradb.NewEvent;
-import io.sierradb.jackson.JacksonCodec;
+import io.sierradb.jackson.JsonCodec;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
@@ -31,7 +31,7 @@ public final class Bank {
 
   record Credited(String transfer, int amount) implements Movement {}
 
-  private static final JacksonCodec<Movement> CODEC = JacksonCodec.of(Movement.class);
+  private static final JsonCodec<Movement> CODEC = JsonCodec.of(Movement.class);
   private static final Fold<Integer, Movement> BALANCE =
       Fold.of(
           () -> 0,

@@ -27,7 +27,7 @@ import io.sierradb.Payload;
 import io.sierradb.Query;
 import io.sierradb.RefusedException;
 import io.sierradb.UnknownOutcomeException;
-import io.sierradb.jackson.JacksonCodec;
+import io.sierradb.jackson.JsonCodec;
 import io.sierradb.testing.SierraExtension;
 import io.sierradb.testing.TemporaryNode;
 import java.math.BigDecimal;
@@ -60,7 +60,6 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.condition.EnabledIfSystemProperty;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.api.function.Executable;
-import tools.jackson.databind.node.ObjectNode;
 
 /**
  * Tests what only the Java library has: its types, interrupts, threads and test helpers. The
@@ -88,7 +87,7 @@ final class ClientTest {
   record Closed() implements Account {}
 
   @RegisterExtension static final SierraExtension NODE = new SierraExtension();
-  private static final JacksonCodec<Account> CODEC = JacksonCodec.of(Account.class);
+  private static final JsonCodec<Account> CODEC = JsonCodec.of(Account.class);
   private static final Fold<Integer, Account> BALANCE =
       Fold.of(() -> 0, (sum, event) -> sum + (event instanceof Paid paid ? paid.cents : 0));
   private static final Duration LONG = Duration.ofHours(1);
@@ -146,10 +145,9 @@ final class ClientTest {
   void upcastsAndRefusesNewerSchemas() {
     var newer =
         db.withCodec(
-            CODEC.withUpcaster(
-                Paid.class,
-                1,
-                json -> ((ObjectNode) json).put("cents", 100 * json.get("euros").asInt())));
+            CODEC
+                .withUpcaster(Paid.class, 1, json -> Map.of("cents", 100 * (int) json.get("euros")))
+                .writing(Paid.class, 2));
     appendText("schemas", "Paid", "{\"euros\":1}");
     newer.append(paid("schemas", 5));
     assertEquals(105, BALANCE.apply(0, newer.read("schemas")));
@@ -197,7 +195,7 @@ final class ClientTest {
     // Each event takes four arguments, and the server allows 2^20 in a command.
     fails("too many", () -> db.append(Collections.nCopies(300_000, event)));
     fails("checkpoint", () -> db.project("$all", null));
-    fails("must be sealed", () -> JacksonCodec.of(Runnable.class));
+    fails("must be sealed", () -> JsonCodec.of(Runnable.class));
     fails("Percent-encode", () -> Client.builder("redis://ann:se#cret@localhost").build(CODEC));
     fails("rediss", () -> builder(NODE.url()).sslContext(SSLContext.getDefault()).build(CODEC));
     fails("'ä'", () -> db.execute(List.of("ä")));

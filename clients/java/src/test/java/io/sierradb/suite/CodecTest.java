@@ -6,10 +6,11 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.fasterxml.jackson.annotation.JsonIgnore;
 import io.sierradb.Codec;
+import io.sierradb.DecodingException;
 import io.sierradb.Fixture;
 import io.sierradb.NewEvent;
 import io.sierradb.Payload;
-import io.sierradb.jackson.JacksonCodec;
+import io.sierradb.jackson.JsonCodec;
 import java.math.BigDecimal;
 import java.time.Instant;
 import java.time.ZoneId;
@@ -22,9 +23,9 @@ import java.util.UUID;
 import org.junit.jupiter.api.Test;
 
 /**
- * Shows that JacksonCodec either reads an event back without loss, or refuses it and names the
- * field. The classes below have what Jackson loses by default: a hidden field, an interface without
- * a type, a record as a map's key, a time zone's region, and a subclass.
+ * Shows that JsonCodec either reads an event back without loss, or refuses it and names the field.
+ * The classes below have what Jackson loses by default: a hidden field, an interface without a
+ * type, a record as a map's key, a time zone's region, and a subclass.
  */
 final class CodecTest {
   /** Jackson doesn't see an accessor without "get". */
@@ -75,7 +76,7 @@ final class CodecTest {
 
   record Logged(Object detail) implements Shop {}
 
-  private static final JacksonCodec<Shop> CODEC = JacksonCodec.of(Shop.class);
+  private static final JsonCodec<Shop> CODEC = JsonCodec.of(Shop.class);
   private static final Priced PRICED = new Priced(List.of(Optional.of(Money.of(1990))));
 
   private static void refuses(String path, Shop event) {
@@ -143,6 +144,6 @@ final class CodecTest {
         };
     var event = new Fixture<>(newer).given(NewEvent.of("order-1", PRICED)).events().get(0);
     assertEquals(Optional.empty(), event.data(Paid.class));
-    assertThrows(IllegalStateException.class, () -> event.data(Logged.class));
+    assertThrows(DecodingException.class, () -> event.data(Logged.class));
   }
 }

@@ -19,9 +19,7 @@ import io.sierradb.Fixture;
 import io.sierradb.Metadata;
 import io.sierradb.NewEvent;
 import io.sierradb.Payload;
-import io.sierradb.jackson.JacksonCodec;
 import io.sierradb.jackson.JsonCodec;
-import io.sierradb.suite.CodecTest.Money;
 import java.time.Instant;
 import java.time.ZoneId;
 import java.time.ZonedDateTime;
@@ -33,9 +31,8 @@ import tools.jackson.databind.cfg.DateTimeFeature;
 import tools.jackson.databind.json.JsonMapper;
 
 /**
- * Shows that JacksonCodec stores what the application's annotations or mapper convert or omit, and
- * still refuses what Jackson loses unasked. JsonCodec refuses both. Jackson doesn't see the cents
- * of a Money.
+ * Shows that JsonCodec refuses what the application's annotations or mapper convert or omit, unless
+ * it is unchecked.
  */
 final class ConversionsTest {
   private static final String MILLISECONDS = "yyyy-MM-dd'T'HH:mm:ss.SSSX";
@@ -70,13 +67,6 @@ final class ConversionsTest {
 
   record Booked(@JsonFormat(pattern = MILLISECONDS) ZonedDateTime at) implements Shop {}
 
-  record Priced(@JsonFormat(pattern = MILLISECONDS, timezone = "UTC") Instant at, Money price)
-      implements Shop {}
-
-  record Listed(
-      @JsonFormat(with = JsonFormat.Feature.ACCEPT_SINGLE_VALUE_AS_ARRAY) List<Money> prices)
-      implements Shop {}
-
   @JsonIgnoreProperties("session")
   record Visited(String page, Object session) implements Shop {}
 
@@ -96,9 +86,9 @@ final class ConversionsTest {
 
   record Packed(Parcel parcel) implements Shop {}
 
-  record Seen(Map<String, List<Instant>> times, Method method, Money price) implements Shop {}
+  record Seen(Map<String, List<Instant>> times, Method method) implements Shop {}
 
-  private static final JacksonCodec<Shop> CODEC = JacksonCodec.of(Shop.class);
+  private static final JsonCodec<Shop> CODEC = JsonCodec.of(Shop.class);
   private static final ObjectMapper IN_MILLISECONDS =
       JsonMapper.builder()
           .enable(DateTimeFeature.WRITE_DATES_AS_TIMESTAMPS)
@@ -113,8 +103,7 @@ final class ConversionsTest {
   }
 
   @Test
-  void storesWhatAnnotationsConvertOrOmit() {
-    var strict = JsonCodec.of(Shop.class);
+  void refusesWhatAnnotationsConvertOrOmit() {
     for (Shop event :
         List.of(
             new Placed(NOW, new Card("1")),
@@ -123,25 +112,18 @@ final class ConversionsTest {
             new Tagged(List.of()),
             new Registered("secret"),
             new Filled(new Basket()))) {
-      assertEquals(CODEC.unchecked().encode(event).text(), CODEC.encode(event).text());
-      refuses(strict, event.getClass().getSimpleName(), event);
+      String type = event.getClass().getSimpleName();
+      refuses(CODEC, type, event);
+      assertEquals(type, CODEC.unchecked().encode(event).type());
     }
   }
 
   @Test
-  void storesWhatTheMapperConverts() {
-    var codec = JacksonCodec.of(Shop.class, IN_MILLISECONDS);
-    var seen = new Seen(Map.of("shop", List.of(NOW)), new Card("1"), null);
-    assertTrue(codec.encode(seen).text().contains("[" + NOW.toEpochMilli() + "]"));
-    refuses(JsonCodec.of(Shop.class, IN_MILLISECONDS), "Seen.times", seen);
-  }
-
-  @Test
-  void aConversionHidesNoLossBesideIt() {
-    refuses(CODEC, "Priced.price.cents ", new Priced(NOW, Money.of(5)));
-    refuses(CODEC, "Listed.prices.0.cents ", new Listed(List.of(Money.of(5))));
-    var seen = new Seen(Map.of("shop", List.of(NOW)), null, Money.of(5));
-    refuses(JacksonCodec.of(Shop.class, IN_MILLISECONDS), "Seen.price.cents ", seen);
+  void refusesWhatTheMapperConverts() {
+    var codec = JsonCodec.of(Shop.class, IN_MILLISECONDS);
+    var seen = new Seen(Map.of("shop", List.of(NOW)), new Card("1"));
+    assertTrue(codec.unchecked().encode(seen).text().contains("[" + NOW.toEpochMilli() + "]"));
+    refuses(codec, "Seen.times", seen);
   }
 
   @Test
@@ -149,17 +131,14 @@ final class ConversionsTest {
     var parcel = new Parcel();
     parcel.label = new Label();
     parcel.label.parcel = parcel;
-    for (Codec<Shop> codec : List.of(CODEC, JsonCodec.of(Shop.class))) {
-      var back = (Packed) codec.decode(codec.encode(new Packed(parcel))).orElseThrow();
-      assertSame(back.parcel(), back.parcel().label.parcel);
-    }
+    var back = (Packed) CODEC.decode(CODEC.encode(new Packed(parcel))).orElseThrow();
+    assertSame(back.parcel(), back.parcel().label.parcel);
   }
 
   @Test
-  void readsAnEventThatItCouldNotWrite() {
+  void refusesAnUnknownFieldOfAnEventThatItCouldNotWrite() {
     var payload = new Payload("Noted", "{\"author\":\"ann\"}".getBytes(UTF_8));
-    assertEquals(new Noted(null), CODEC.decode(payload).orElseThrow());
-    assertThrows(IllegalStateException.class, () -> JsonCodec.of(Shop.class).decode(payload));
+    assertThrows(IllegalStateException.class, () -> CODEC.decode(payload));
   }
 
   @Test

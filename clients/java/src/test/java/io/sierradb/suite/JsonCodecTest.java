@@ -27,9 +27,8 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
 /**
- * Shows that JsonCodec writes the same bytes with Jackson 2 and 3, accepts added and removed
- * fields, and refuses what it would misread. It runs with the Jackson on the classpath, and the
- * tests of Spring Boot run this file too.
+ * Shows that JsonCodec writes fixed bytes, accepts added and removed fields, and refuses what it
+ * would misread. The tests of Spring Boot run this file too, with the Jackson that it chooses.
  */
 final class JsonCodecTest {
   enum Colour {

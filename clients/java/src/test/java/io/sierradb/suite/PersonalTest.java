@@ -11,9 +11,6 @@ import com.fasterxml.jackson.annotation.JsonIdentityInfo;
 import com.fasterxml.jackson.annotation.JsonTypeName;
 import com.fasterxml.jackson.annotation.JsonUnwrapped;
 import com.fasterxml.jackson.annotation.ObjectIdGenerators;
-import com.fasterxml.jackson.databind.DeserializationFeature;
-import com.fasterxml.jackson.databind.ObjectMapper;
-import com.fasterxml.jackson.databind.PropertyNamingStrategies;
 import com.google.gson.Gson;
 import io.sierradb.Client;
 import io.sierradb.Codec;
@@ -29,7 +26,6 @@ import io.sierradb.NewEvent;
 import io.sierradb.Payload;
 import io.sierradb.Personal;
 import io.sierradb.ReadModel;
-import io.sierradb.jackson.JacksonCodec;
 import io.sierradb.jackson.JsonCodec;
 import io.sierradb.testing.SierraExtension;
 import java.io.ByteArrayOutputStream;
@@ -54,11 +50,10 @@ import org.junit.jupiter.api.condition.EnabledIfSystemProperty;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.api.function.Executable;
 import tools.jackson.databind.json.JsonMapper;
-import tools.jackson.databind.node.ObjectNode;
 
 /**
- * Tests personal fields with Java's types and codecs, on Jackson 2 and 3. The conformance suite
- * covers what all libraries share. Most records here are other releases' views of the type Placed.
+ * Tests personal fields with Java's types and codec. The conformance suite covers what all
+ * libraries share. Most records here are other releases' views of the type Placed.
  */
 @Timeout(120)
 @EnabledIfSystemProperty(named = "sierradb.program", matches = ".+")
@@ -131,10 +126,7 @@ final class PersonalTest {
   private static final byte[] SECRET = Arrays.copyOf(new byte[] {1}, 32);
   private static final Address ADDRESS = new Address(VALUE);
   private static final Duration LONG = Duration.ofHours(1);
-  private static final List<Object> MAPPERS =
-      List.of(
-          new ObjectMapper().disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES),
-          new JsonMapper());
+  private static final JsonMapper MAPPER = new JsonMapper();
 
   private final String subject = UUID.randomUUID().toString();
   private final String stream = "order-" + subject;
@@ -158,32 +150,27 @@ final class PersonalTest {
     assertFalse(before.payload().text().contains(VALUE));
     db.forget(subject);
     assertEquals(placed, before.data().orElseThrow());
-    for (Object mapper : MAPPERS) {
-      Placed after = last(JsonCodec.of(Placed.class, mapper));
-      assertEquals(new Placed(1250, Personal.of(subject, null)), after);
-      assertTrue(after.to.isForgotten());
-    }
+    Placed after = last(JsonCodec.of(Placed.class, MAPPER));
+    assertEquals(new Placed(1250, Personal.of(subject, null)), after);
+    assertTrue(after.to.isForgotten());
   }
 
   @Test
   void aSealedFieldHasOnlyItsSubject() {
     db.append(NewEvent.of(stream, placed));
     try (var blind = connect()) {
-      for (Object mapper : MAPPERS) {
-        var reader = blind.withCodec(JsonCodec.of(Placed.class, mapper));
-        Placed read = reader.read(stream).toList().get(0).data().orElseThrow();
-        assertEquals(
-            List.of(1250, subject, true),
-            List.of(read.cents, read.to.subject(), read.to.isSealed()));
-        assertThrows(DecodingException.class, read.to::value);
-        assertThrows(DecodingException.class, read.to::isForgotten);
-        assertQuiet(IllegalArgumentException.class, () -> db.append(NewEvent.of(stream, read)));
-        var fewer =
-            blind.withCodec(JsonCodec.of(Priced.class, mapper).withAlias(Priced.class, "Placed"));
-        assertTrue(fewer.read(stream).toList().get(0).data().orElseThrow().to.isSealed());
-        var untyped = blind.withCodec(JsonCodec.of(AsObject.class, mapper));
-        assertThrows(DecodingException.class, untyped.read(stream).toList().get(0)::data);
-      }
+      var reader = blind.withCodec(JsonCodec.of(Placed.class, MAPPER));
+      Placed read = reader.read(stream).toList().get(0).data().orElseThrow();
+      assertEquals(
+          List.of(1250, subject, true), List.of(read.cents, read.to.subject(), read.to.isSealed()));
+      assertThrows(DecodingException.class, read.to::value);
+      assertThrows(DecodingException.class, read.to::isForgotten);
+      assertQuiet(IllegalArgumentException.class, () -> db.append(NewEvent.of(stream, read)));
+      var fewer =
+          blind.withCodec(JsonCodec.of(Priced.class, MAPPER).withAlias(Priced.class, "Placed"));
+      assertTrue(fewer.read(stream).toList().get(0).data().orElseThrow().to.isSealed());
+      var untyped = blind.withCodec(JsonCodec.of(AsObject.class, MAPPER));
+      assertThrows(DecodingException.class, untyped.read(stream).toList().get(0)::data);
     }
   }
 
@@ -192,19 +179,14 @@ final class PersonalTest {
     db.append(NewEvent.of(stream, placed));
     for (Class<?> kind :
         List.of(AsAddress.class, AsObject.class, AsText.class, AsWrapper.class, Renamed.class)) {
-      for (Object mapper : MAPPERS) {
-        String text = assertQuiet(DecodingException.class, () -> last(JsonCodec.of(kind, mapper)));
-        assertTrue(text.contains("Placed.to"), text);
-      }
+      String text = assertQuiet(DecodingException.class, () -> last(JsonCodec.of(kind, MAPPER)));
+      assertTrue(text.contains("Placed.to"), text);
     }
-    assertQuiet(DecodingException.class, () -> last(JacksonCodec.of(AsWrapper.class)));
-    for (Object mapper : MAPPERS) {
-      assertEquals(new Dropped(1250), last(JsonCodec.of(Dropped.class, mapper)));
-      var untyped = db.withCodec(JsonCodec.of(AsObject.class, mapper));
-      assertQuiet(
-          IllegalArgumentException.class,
-          () -> untyped.append(NewEvent.of(stream, new AsObject(1, placed.to))));
-    }
+    assertEquals(new Dropped(1250), last(JsonCodec.of(Dropped.class, MAPPER)));
+    var untyped = db.withCodec(JsonCodec.of(AsObject.class, MAPPER));
+    assertQuiet(
+        IllegalArgumentException.class,
+        () -> untyped.append(NewEvent.of(stream, new AsObject(1, placed.to))));
   }
 
   @Test
@@ -213,22 +195,18 @@ final class PersonalTest {
     var stored = db.read(stream).toList().get(0).payload();
     db.withCodec(JsonCodec.of(AsAddress.class))
         .append(NewEvent.of(stream, new AsAddress(1, ADDRESS)));
-    for (Object mapper : MAPPERS) {
-      var codec = JsonCodec.of(Placed.class, mapper);
-      assertThrows(DecodingException.class, () -> last(codec));
-      assertThrows(IllegalArgumentException.class, () -> codec.decode(stored));
-    }
+    var codec = JsonCodec.of(Placed.class, MAPPER);
+    assertThrows(DecodingException.class, () -> last(codec));
+    assertThrows(IllegalArgumentException.class, () -> codec.decode(stored));
   }
 
   @Test
   void anErrorHasThePathButNothingFromWithinAValue() {
     var texts = new AsTexts(1, Personal.of(subject, Map.of(VALUE, VALUE)));
     db.withCodec(JsonCodec.of(AsTexts.class)).append(NewEvent.of(stream, texts));
-    for (Object mapper : MAPPERS) {
-      String text =
-          assertQuiet(DecodingException.class, () -> last(JsonCodec.of(AsNumbers.class, mapper)));
-      assertTrue(text.matches(".*Placed\\.to can't be read \\(.*Exception\\)"), text);
-    }
+    String text =
+        assertQuiet(DecodingException.class, () -> last(JsonCodec.of(AsNumbers.class, MAPPER)));
+    assertTrue(text.matches(".*Placed\\.to can't be read \\(.*Exception\\)"), text);
     UnaryOperator<Map<String, Object>> failing =
         fields -> {
           throw new IllegalStateException(fields.toString());
@@ -241,26 +219,17 @@ final class PersonalTest {
 
   @Test
   void aFieldBecomesPersonalInTwoReleases() {
-    for (Object mapper : MAPPERS) {
-      var codec =
-          JsonCodec.of(Placed.class, mapper)
-              .withUpcaster(
-                  Placed.class, 1, old -> with(old, "to", Personal.of(subject, old.get("to"))));
-      UnaryOperator<Map<String, Object>> unwrap = fields -> with(fields, "to", valueIn(fields));
-      var undeclared = db.withCodec(codec.writing(Placed.class, 1, unwrap));
-      assertQuiet(
-          IllegalArgumentException.class, () -> undeclared.append(NewEvent.of(stream, placed)));
-      db.withCodec(codec.writingPlain(Placed.class, 1, unwrap)).append(NewEvent.of(stream, placed));
-      assertEquals(new AsAddress(1250, ADDRESS), last(JsonCodec.of(AsAddress.class, mapper)));
-      assertEquals(placed, last(codec));
-    }
-    var older =
-        JacksonCodec.of(Placed.class)
+    var codec =
+        JsonCodec.of(Placed.class, MAPPER)
             .withUpcaster(
-                Placed.class,
-                1,
-                old -> ((ObjectNode) old).putPOJO("to", Personal.of(subject, old.get("to"))));
-    assertEquals(placed, last(older));
+                Placed.class, 1, old -> with(old, "to", Personal.of(subject, old.get("to"))));
+    UnaryOperator<Map<String, Object>> unwrap = fields -> with(fields, "to", valueIn(fields));
+    var undeclared = db.withCodec(codec.writing(Placed.class, 1, unwrap));
+    assertQuiet(
+        IllegalArgumentException.class, () -> undeclared.append(NewEvent.of(stream, placed)));
+    db.withCodec(codec.writingPlain(Placed.class, 1, unwrap)).append(NewEvent.of(stream, placed));
+    assertEquals(new AsAddress(1250, ADDRESS), last(JsonCodec.of(AsAddress.class, MAPPER)));
+    assertEquals(placed, last(codec));
   }
 
   @Test
@@ -334,13 +303,9 @@ final class PersonalTest {
   }
 
   @Test
-  void aMapperMayBeConfiguredUntilItsFirstUse() {
-    var mapper = new ObjectMapper();
-    var codec = JsonCodec.of(Dropped.class, mapper);
-    mapper.setPropertyNamingStrategy(PropertyNamingStrategies.UPPER_CAMEL_CASE);
-    assertEquals("{\"Cents\":1}", codec.encode(new Dropped(1)).text());
+  void aSubclassOfAMapperKeepsItsOverrides() {
     var subclass = JsonCodec.of(Dropped.class, new OwnMapper());
-    assertEquals("{\"cents\":1}", subclass.encode(new Dropped(1)).text());
+    assertEquals("{\"cents\":1}\n", subclass.encode(new Dropped(1)).text());
   }
 
   @Test
@@ -437,21 +402,13 @@ final class PersonalTest {
   void anUpcasterNeitherPrintsNorLosesAValue() {
     db.append(NewEvent.of(stream, placed));
     var maps = JsonCodec.of(AsText.class);
-    var trees = JacksonCodec.of(AsText.class);
-    for (Codec<AsText> printing :
-        List.of(
-            maps.withUpcaster(AsText.class, 1, old -> with(old, "to", old.toString())),
-            trees.withUpcaster(
-                AsText.class, 1, old -> ((ObjectNode) old).put("to", old.toString())))) {
-      String text = last(printing).to;
-      assertTrue(text.contains(placed.to.toString()) && !text.contains(VALUE), text);
-    }
+    String text =
+        last(maps.withUpcaster(AsText.class, 1, old -> with(old, "to", old.toString()))).to;
+    assertTrue(text.contains(placed.to.toString()) && !text.contains(VALUE), text);
     for (Codec<?> losing :
         List.of(
             maps.withUpcaster(
                 AsText.class, 1, old -> with(old, "to", ((Map<?, ?>) old.get("to")).get("street"))),
-            trees.withUpcaster(
-                AsText.class, 1, old -> ((ObjectNode) old).set("to", old.get("to").get("street"))),
             JsonCodec.of(AsObject.class)
                 .withUpcaster(
                     AsObject.class, 1, old -> with(old, "to", Map.of("$personal", subject))))) {
@@ -459,8 +416,6 @@ final class PersonalTest {
     }
     assertEquals(
         placed, last(JsonCodec.of(Placed.class).withUpcaster(Placed.class, 1, old -> old)));
-    assertEquals(
-        placed, last(JacksonCodec.of(Placed.class).withUpcaster(Placed.class, 1, old -> old)));
   }
 
   @Test
@@ -477,7 +432,6 @@ final class PersonalTest {
     assertEquals(db.read(stream).toList().get(0).payload(), raw);
     var codec = JsonCodec.of(Placed.class);
     assertQuiet(IllegalArgumentException.class, () -> codec.encode(placed));
-    assertQuiet(IllegalArgumentException.class, () -> JacksonCodec.of(Placed.class).encode(placed));
     assertQuiet(
         IllegalArgumentException.class,
         () -> codec.snapshots(Placed.class, 1).dump().apply(placed));
@@ -492,12 +446,10 @@ final class PersonalTest {
     assertFalse(
         assertQuiet(IllegalArgumentException.class, () -> flat.append(event))
             .contains("unchecked"));
-    for (Object mapper : List.of(new ObjectMapper(), new JsonMapper())) {
-      var untyped = JsonCodec.of(AsObject.class, mapper);
-      assertThrows(
-          IllegalArgumentException.class,
-          () -> untyped.encode(new AsObject(1, Map.of("k", new Object()))));
-    }
+    var untyped = JsonCodec.of(AsObject.class, MAPPER);
+    assertThrows(
+        IllegalArgumentException.class,
+        () -> untyped.encode(new AsObject(1, Map.of("k", new Object()))));
   }
 
   @Test
@@ -527,25 +479,21 @@ final class PersonalTest {
     db.append(NewEvent.of(stream, placed));
     UnaryOperator<Map<String, Object>> wrap =
         old -> with(old, "to", Personal.of(subject, old.get("to")));
-    for (Object mapper : MAPPERS) {
-      var codec = JsonCodec.of(AsAnything.class, mapper).withUpcaster(AsAnything.class, 1, wrap);
-      String text = assertQuiet(DecodingException.class, () -> last(codec));
-      assertTrue(text.contains("within another"), text);
-    }
+    var codec = JsonCodec.of(AsAnything.class, MAPPER).withUpcaster(AsAnything.class, 1, wrap);
+    String text = assertQuiet(DecodingException.class, () -> last(codec));
+    assertTrue(text.contains("within another"), text);
   }
 
   @Test
   void anUpcasterMayNotReplaceASubject() {
     db.append(NewEvent.of(stream, placed));
     var other = Personal.of(subject + "b", ADDRESS);
-    for (Codec<Placed> codec : putting("to", other)) {
-      String text = assertQuiet(DecodingException.class, () -> last(codec));
-      assertTrue(text.contains("keep the stored subject"), text);
-    }
+    String text = assertQuiet(DecodingException.class, () -> last(putting("to", other)));
+    assertTrue(text.contains("keep the stored subject"), text);
     var adding =
         JsonCodec.of(Pair.class).withUpcaster(Pair.class, 1, old -> with(old, "from", other));
     assertEquals(new Pair(1250, placed.to, other), last(adding));
-    putting("to", null).forEach(dropping -> assertEquals(new Placed(1250, null), last(dropping)));
+    assertEquals(new Placed(1250, null), last(putting("to", null)));
   }
 
   @Test
@@ -553,32 +501,28 @@ final class PersonalTest {
     var elsewhere = new Address("Another Street 2");
     var pair = new Pair(1, placed.to, Personal.of(subject + "b", elsewhere));
     var twins = new Pair(1, placed.to, Personal.of(subject + "b", ADDRESS));
-    for (Object mapper : MAPPERS) {
-      var codec = JsonCodec.of(Pair.class, mapper);
-      db.withCodec(codec).append(NewEvent.of(stream, pair));
-      var moved = Personal.of(subject, elsewhere);
-      var moving = codec.withUpcaster(Pair.class, 1, old -> with(old, "from", moved));
-      String text = assertQuiet(DecodingException.class, () -> last(moving));
-      assertTrue(text.contains("keep the stored subject"), text);
-      assertEquals(pair, last(codec.withUpcaster(Pair.class, 1, old -> old)));
-      db.withCodec(codec).append(NewEvent.of(stream, twins));
-      var copying = codec.withUpcaster(Pair.class, 1, old -> with(old, "from", placed.to));
-      assertEquals(new Pair(1, placed.to, placed.to), last(copying));
-    }
+    var codec = JsonCodec.of(Pair.class, MAPPER);
+    db.withCodec(codec).append(NewEvent.of(stream, pair));
+    var moved = Personal.of(subject, elsewhere);
+    var moving = codec.withUpcaster(Pair.class, 1, old -> with(old, "from", moved));
+    String text = assertQuiet(DecodingException.class, () -> last(moving));
+    assertTrue(text.contains("keep the stored subject"), text);
+    assertEquals(pair, last(codec.withUpcaster(Pair.class, 1, old -> old)));
+    db.withCodec(codec).append(NewEvent.of(stream, twins));
+    var copying = codec.withUpcaster(Pair.class, 1, old -> with(old, "from", placed.to));
+    assertEquals(new Pair(1, placed.to, placed.to), last(copying));
   }
 
   @Test
   void anUpcasterNeitherFakesNorUndoesForget() {
     db.append(NewEvent.of(stream, placed));
     Personal<Address> forgotten = Personal.of(subject, null);
-    for (Codec<Placed> codec : putting("to", forgotten)) {
-      String text = assertQuiet(DecodingException.class, () -> last(codec));
-      assertTrue(text.contains("isn't forgotten"), text);
-    }
+    String text = assertQuiet(DecodingException.class, () -> last(putting("to", forgotten)));
+    assertTrue(text.contains("isn't forgotten"), text);
     var unknown = Personal.of(subject, new Address("unknown"));
-    putting("to", unknown).forEach(codec -> assertEquals(unknown, last(codec).to));
+    assertEquals(unknown, last(putting("to", unknown)).to);
     db.forget(subject);
-    putting("to", unknown).forEach(codec -> assertEquals(forgotten, last(codec).to));
+    assertEquals(forgotten, last(putting("to", unknown)).to);
   }
 
   @Test
@@ -702,29 +646,18 @@ final class PersonalTest {
     return forgets ? model.forget((sql, forgotten) -> {}) : model;
   }
 
-  /** Returns one codec of each kind, whose upcaster sets this field. */
-  private static List<Codec<Placed>> putting(String name, Personal<Address> field) {
-    var codecs = new ArrayList<Codec<Placed>>();
-    for (Object mapper : MAPPERS) {
-      var codec = JsonCodec.of(Placed.class, mapper);
-      codecs.add(codec.withUpcaster(Placed.class, 1, old -> with(old, name, field)));
-    }
-    var trees = JacksonCodec.of(Placed.class);
-    codecs.add(trees.withUpcaster(Placed.class, 1, old -> ((ObjectNode) old).putPOJO(name, field)));
-    return codecs;
+  /** Returns a codec whose upcaster sets this field. */
+  private static Codec<Placed> putting(String name, Personal<Address> field) {
+    return JsonCodec.of(Placed.class).withUpcaster(Placed.class, 1, old -> with(old, name, field));
   }
 
-  /** Expects each codec to refuse the event with this advice. */
+  /** Expects the codec to refuse the event with this advice. */
   @SuppressWarnings("unchecked")
   private <E> void assertRefused(E event, String advice) {
-    var kind = (Class<E>) event.getClass();
-    var codecs = new ArrayList<Codec<E>>(List.of(JacksonCodec.of(kind)));
-    MAPPERS.forEach(mapper -> codecs.add(JsonCodec.of(kind, mapper)));
-    for (Codec<E> codec : codecs) {
-      Executable append = () -> db.withCodec(codec).append(NewEvent.of(stream, event));
-      String text = assertQuiet(IllegalArgumentException.class, append);
-      assertTrue(text.contains("after forget") && text.contains(advice), text);
-    }
+    var codec = JsonCodec.of((Class<E>) event.getClass());
+    Executable append = () -> db.withCodec(codec).append(NewEvent.of(stream, event));
+    String text = assertQuiet(IllegalArgumentException.class, append);
+    assertTrue(text.contains("after forget") && text.contains(advice), text);
   }
 
   /** Appends the event twice by a new client, and counts the warnings that have this text. */
@@ -756,8 +689,13 @@ final class PersonalTest {
     return log.lines().filter(line -> line.contains(text)).count();
   }
 
-  private static final class OwnMapper extends ObjectMapper {
+  private static final class OwnMapper extends JsonMapper {
     private static final long serialVersionUID = 1;
+
+    @Override
+    public byte[] writeValueAsBytes(Object value) {
+      return (writeValueAsString(value) + "\n").getBytes(UTF_8);
+    }
   }
 
   private <E> E last(Codec<E> codec) {

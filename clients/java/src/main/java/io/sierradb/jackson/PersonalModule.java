@@ -1,34 +1,34 @@
 package io.sierradb.jackson;
 
-import com.fasterxml.jackson.core.JsonGenerator;
-import com.fasterxml.jackson.core.JsonParser;
-import com.fasterxml.jackson.core.JsonToken;
-import com.fasterxml.jackson.databind.BeanDescription;
-import com.fasterxml.jackson.databind.DeserializationConfig;
-import com.fasterxml.jackson.databind.DeserializationContext;
-import com.fasterxml.jackson.databind.JavaType;
-import com.fasterxml.jackson.databind.JsonDeserializer;
-import com.fasterxml.jackson.databind.JsonMappingException;
-import com.fasterxml.jackson.databind.JsonSerializer;
-import com.fasterxml.jackson.databind.SerializationConfig;
-import com.fasterxml.jackson.databind.SerializerProvider;
-import com.fasterxml.jackson.databind.deser.Deserializers;
-import com.fasterxml.jackson.databind.deser.std.StdScalarDeserializer;
-import com.fasterxml.jackson.databind.module.SimpleModule;
-import com.fasterxml.jackson.databind.ser.Serializers;
-import com.fasterxml.jackson.databind.ser.std.StdScalarSerializer;
-import com.fasterxml.jackson.databind.util.NameTransformer;
+import com.fasterxml.jackson.annotation.JsonFormat;
 import io.sierradb.Personal;
 import io.sierradb.internal.Forms;
 import io.sierradb.internal.Refusal;
-import java.io.IOException;
+import tools.jackson.core.JacksonException;
+import tools.jackson.core.JsonGenerator;
+import tools.jackson.core.JsonParser;
+import tools.jackson.core.JsonToken;
+import tools.jackson.databind.BeanDescription;
+import tools.jackson.databind.DeserializationConfig;
+import tools.jackson.databind.DeserializationContext;
+import tools.jackson.databind.JavaType;
+import tools.jackson.databind.SerializationConfig;
+import tools.jackson.databind.SerializationContext;
+import tools.jackson.databind.ValueDeserializer;
+import tools.jackson.databind.ValueSerializer;
+import tools.jackson.databind.deser.Deserializers;
+import tools.jackson.databind.deser.std.StdScalarDeserializer;
+import tools.jackson.databind.module.SimpleModule;
+import tools.jackson.databind.ser.Serializers;
+import tools.jackson.databind.ser.std.StdScalarSerializer;
+import tools.jackson.databind.util.NameTransformer;
 
 /**
- * Makes Jackson 2 write and read a Personal as its open form. To Jackson it is a scalar, so a type
- * id goes around the form. The path of an error within a value has the name {@code $personal}
- * before that part.
+ * Makes Jackson write and read a Personal as its open form. To Jackson it is a scalar, so a type id
+ * goes around the form. The path of an error within a value has the name {@code $personal} before
+ * that part.
  */
-final class PersonalModule2 extends SimpleModule {
+final class PersonalModule extends SimpleModule {
   private static final long serialVersionUID = 1;
 
   @Override
@@ -39,23 +39,29 @@ final class PersonalModule2 extends SimpleModule {
 
   private static final class Writers extends Serializers.Base {
     @Override
-    public JsonSerializer<?> findSerializer(
-        SerializationConfig config, JavaType type, BeanDescription bean) {
+    public ValueSerializer<?> findSerializer(
+        SerializationConfig config,
+        JavaType type,
+        BeanDescription.Supplier bean,
+        JsonFormat.Value format) {
       return type.hasRawClass(Personal.class) ? new Writer(type.containedTypeOrUnknown(0)) : null;
     }
   }
 
   private static final class Readers extends Deserializers.Base {
     @Override
-    public JsonDeserializer<?> findBeanDeserializer(
-        JavaType type, DeserializationConfig config, BeanDescription bean) {
+    public ValueDeserializer<?> findBeanDeserializer(
+        JavaType type, DeserializationConfig config, BeanDescription.Supplier bean) {
       return type.hasRawClass(Personal.class) ? new Reader(type.containedTypeOrUnknown(0)) : null;
+    }
+
+    @Override
+    public boolean hasDeserializerFor(DeserializationConfig config, Class<?> kind) {
+      return kind == Personal.class;
     }
   }
 
   private static final class Writer extends StdScalarSerializer<Personal<?>> {
-    private static final long serialVersionUID = 1;
-
     private final JavaType declared;
 
     Writer(JavaType declared) {
@@ -64,18 +70,17 @@ final class PersonalModule2 extends SimpleModule {
     }
 
     @Override
-    public void serialize(Personal<?> field, JsonGenerator out, SerializerProvider context)
-        throws IOException {
+    public void serialize(Personal<?> field, JsonGenerator out, SerializationContext context) {
       Object value = PersonalJson.valueOf(field);
       out.writeStartObject();
-      out.writeStringField(Forms.OPEN, field.subject());
+      out.writeStringProperty(Forms.OPEN, field.subject());
       if (PersonalJson.isInReview()) {
-        out.writeBooleanField(PersonalJson.TYPED, true);
+        out.writeBooleanProperty(PersonalJson.TYPED, true);
       }
-      out.writeFieldName(Forms.VALUE);
+      out.writeName(Forms.VALUE);
       try {
         write(value, out, context);
-      } catch (JsonMappingException e) {
+      } catch (JacksonException e) {
         e.prependPath(Personal.class, Forms.OPEN);
         throw e;
       }
@@ -83,12 +88,11 @@ final class PersonalModule2 extends SimpleModule {
     }
 
     @Override
-    public JsonSerializer<Personal<?>> unwrappingSerializer(NameTransformer names) {
+    public ValueSerializer<Personal<?>> unwrappingSerializer(NameTransformer names) {
       throw new Refusal("a Personal can't be unwrapped: remove its @JsonUnwrapped");
     }
 
-    private void write(Object value, JsonGenerator out, SerializerProvider context)
-        throws IOException {
+    private void write(Object value, JsonGenerator out, SerializationContext context) {
       if (value == null) {
         out.writeNull();
         return;
@@ -105,8 +109,6 @@ final class PersonalModule2 extends SimpleModule {
   }
 
   private static final class Reader extends StdScalarDeserializer<Personal<?>> {
-    private static final long serialVersionUID = 1;
-
     private final JavaType declared;
 
     Reader(JavaType declared) {
@@ -115,27 +117,26 @@ final class PersonalModule2 extends SimpleModule {
     }
 
     @Override
-    public Personal<?> deserialize(JsonParser in, DeserializationContext context)
-        throws IOException {
+    public Personal<?> deserialize(JsonParser in, DeserializationContext context) {
       var members = new PersonalJson.Members();
       JsonToken token = in.isExpectedStartObjectToken() ? in.nextToken() : in.currentToken();
-      for (; token == JsonToken.FIELD_NAME; token = in.nextToken()) {
+      for (; token == JsonToken.PROPERTY_NAME; token = in.nextToken()) {
         String name = in.currentName();
         boolean isNull = in.nextToken() == JsonToken.VALUE_NULL;
         if (name.equals(Forms.VALUE)) {
           members.addValue(isNull ? null : read(in, context), isNull);
         } else {
-          members.addText(name, in.hasToken(JsonToken.VALUE_STRING) ? in.getText() : null);
+          members.addText(name, in.hasToken(JsonToken.VALUE_STRING) ? in.getString() : null);
           in.skipChildren();
         }
       }
       return members.toPersonal();
     }
 
-    private Object read(JsonParser in, DeserializationContext context) throws IOException {
+    private Object read(JsonParser in, DeserializationContext context) {
       try {
         return context.readValue(in, declared);
-      } catch (JsonMappingException e) {
+      } catch (JacksonException e) {
         e.prependPath(Personal.class, Forms.OPEN);
         throw e;
       }
