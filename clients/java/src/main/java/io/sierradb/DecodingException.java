@@ -1,7 +1,7 @@
 package io.sierradb;
 
 /** A codec can't read a stored event, or the key of its personal fields can't be used. */
-public final class DecodingException extends IllegalStateException {
+public final class DecodingException extends SierraRuntimeException {
   private static final long serialVersionUID = 1;
 
   private final String stream;

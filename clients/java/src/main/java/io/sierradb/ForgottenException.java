@@ -4,7 +4,7 @@ package io.sierradb;
  * A new event has a value of a subject that is forgotten, so this call has stored nothing. If it
  * repeats an append with a key, the earlier try may be stored.
  */
-public final class ForgottenException extends IllegalStateException {
+public final class ForgottenException extends SierraRuntimeException {
   private static final long serialVersionUID = 1;
 
   private final String subject;

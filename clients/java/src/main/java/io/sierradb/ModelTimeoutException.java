@@ -6,7 +6,7 @@ import java.util.Optional;
  * A read model hasn't reached a write in time. That write is stored, so don't repeat it. For that
  * reason this is no {@link SierraException}, whose kinds say what has become of an append.
  */
-public final class ModelTimeoutException extends RuntimeException {
+public final class ModelTimeoutException extends SierraRuntimeException {
   private static final long serialVersionUID = 1;
 
   private final transient ModelStatus status;

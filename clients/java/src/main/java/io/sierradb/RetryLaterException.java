@@ -6,7 +6,7 @@ import java.time.Duration;
  * A handler throws this to get its event again after a delay, at most after 7 days. That counts as
  * no failure.
  */
-public final class RetryLaterException extends RuntimeException {
+public final class RetryLaterException extends SierraRuntimeException {
   private static final long serialVersionUID = 1;
 
   final long delayMs;

@@ -1,7 +1,7 @@
 package io.sierradb;
 
-/** The base class of the client's errors. Each subclass says what has become of an append. */
-public abstract sealed class SierraException extends RuntimeException
+/** A request has failed. Each subclass says what has become of an append. */
+public abstract sealed class SierraException extends SierraRuntimeException
     permits ConflictException,
         MissingEventsException,
         RefusedException,

@@ -26,6 +26,7 @@ import io.sierradb.NewEvent;
 import io.sierradb.Payload;
 import io.sierradb.Query;
 import io.sierradb.RefusedException;
+import io.sierradb.SierraRuntimeException;
 import io.sierradb.UnknownOutcomeException;
 import io.sierradb.jackson.JsonCodec;
 import io.sierradb.testing.SierraExtension;
@@ -370,6 +371,13 @@ final class ClientTest {
     }
     var replies = db.execute(List.of("MULTI"), List.of("XLEN", "none"), List.of("EXEC"));
     assertEquals(List.of(0L), replies.get(2));
+  }
+
+  @Test
+  void oneClauseCatchesARefusalAndAnUnreadableEvent() {
+    appendText("unreadable", "Paid", "no JSON");
+    assertThrows(SierraRuntimeException.class, db.read("unreadable").toList().getFirst()::data);
+    assertThrows(SierraRuntimeException.class, () -> db.execute(List.of("NOSUCH")));
   }
 
   @Test
