@@ -24,7 +24,7 @@ bool archive_next_turn(void *ctx)
 {
     struct node *node = ctx;
     struct helper *helper = node->helpers[HELPER_STAGED_ARCHIVE];
-    struct staged_upload *upload = &node->split.upload;
+    struct staged_upload *upload = &node->staged_upload;
     bool divides = false;
     for (unsigned i = node->supervisor.count; i < node->supervisor.end; i++)
         divides |= is_divider(node, i);
@@ -49,7 +49,7 @@ bool archive_next_turn(void *ctx)
 void archive_next_answer(struct node *node, const struct msg_archive_req *request,
                          struct buf *answer)
 {
-    struct staged_upload *upload = &node->split.upload;
+    struct staged_upload *upload = &node->staged_upload;
     struct buf points = {0};
     const bool is_current = request->next_generation == upload->generation;
     if (is_current) {
@@ -74,7 +74,7 @@ void archive_next_answer(struct node *node, const struct msg_archive_req *reques
 bool archive_next_is_awaited(void *ctx)
 {
     const struct node *node = ctx;
-    const struct staged_upload *upload = &node->split.upload;
+    const struct staged_upload *upload = &node->staged_upload;
     uint64_t rest_bytes = 0;
     if (node->config->archive.url[0] == '\0' || !split_is_open(&node->meta->split))
         return false;
@@ -105,7 +105,7 @@ static bool is_near(const struct node *node, unsigned number, uint64_t *rest_byt
 {
     const struct child_stats *stats = &node->children[number].stats;
     const struct rec_shipped_bucket shipped = archive_find_shipped(
-        buf_span(&node->split.upload.buckets), node->supervisor.children[number].index);
+        buf_span(&node->staged_upload.buckets), node->supervisor.children[number].index);
     const uint64_t copied_ms = splitter_copied_ms(node->splitter);
     if (copied_ms == 0 || stats->answered_ms <= copied_ms || stats->bucket.commit_idx == 0 ||
         shipped.state != ARCHIVE_SHIPS)

@@ -151,9 +151,7 @@ struct node {
     struct roll_call *roll_call; /* supervisor/node/roll_call.h; NULL: none */
     struct node_join join;
     struct splitter *splitter;
-    struct {
-        struct staged_upload upload;
-    } split;
+    struct staged_upload staged_upload;
     struct live_files live_files;
     struct reload reload;
     struct supervisor supervisor;
@@ -248,7 +246,7 @@ bool archive_next_is_awaited(void *ctx);
 /* Why its uploads fail; empty: they don't. */
 static inline struct span archive_next_error(const struct node *node)
 {
-    return buf_span(&node->split.upload.error);
+    return buf_span(&node->staged_upload.error);
 }
 
 /* --- empty_node.c --- */
