@@ -8,7 +8,7 @@ The benchmark calls `launch` and `make_ready`, starts clients with the `begin_â€
 counters and CPU times to compute rates. Anything that would falsify a result raises NotMeasuredError.
 
 A bucket is a Raft group, and netd is a node's network process. With `zone`, all nodes name the same zone, which makes
-their shares even. The data format rises when a newer feature is first used."""
+their shares even."""
 
 import ctypes
 import mmap
@@ -127,7 +127,7 @@ class Cluster:
 
     def make_ready(self) -> None:
         self.settle(CALM_S)
-        wait_for("all data formats are in use", self.raise_format, every=0.3)
+        wait_for("all kinds of commands work", self.serves_everything, every=0.3)
         self.fill()
         self.settle(0)
         self.find_processes()
@@ -166,9 +166,8 @@ class Cluster:
         is_whole = all(bucket["leader"] is not None and len(bucket["replicas"]) == copies for bucket in buckets)
         return [bucket["leader"] for bucket in buckets] if is_whole and summary["state"] == b"ok" else []
 
-    def raise_format(self) -> bool:
-        """Uses positions, a group and a transaction, so that the cluster raises its data format for them now. By a slow
-        clock that would take long."""
+    def serves_everything(self) -> bool:
+        """Tells whether the cluster serves positions, groups and transactions over several keys."""
         group = secrets.token_hex(4)
         with self.client() as client:
             replies = client.pipeline([

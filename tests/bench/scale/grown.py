@@ -26,7 +26,7 @@ class GrownCluster(Cluster):
 
     def make_ready(self) -> None:
         self.settle(0)
-        wait_for("all data formats are in use", self.raise_format, every=0.3)
+        wait_for("all kinds of commands work", self.serves_everything, every=0.3)
         self.fill()
         self.slow_down()
         with self.application():

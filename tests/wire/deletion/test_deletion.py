@@ -157,7 +157,6 @@ def test_xadd_trims(db: Client) -> None:
 
 def test_a_rule_keeps_the_newest_events(db: Client) -> None:
     stream = f"last-{next(STREAM_NUMBERS)}"
-    # The rules take effect once the data format supports them, which is a moment after the start.
     wait_for("the rule counts", lambda: db.ok("EAPPEND", stream, "Made") and versions(db, stream)[0] > 0)
     last = int(db.ok("XADD", stream, "*", "a", "b").partition(b"-")[0])
     assert versions(db, stream) == [last - 2, last - 1, last]

@@ -82,7 +82,7 @@ def test_a_restored_node_has_the_time_before_the_others_follow(make: Make, tmp_p
     cluster = make(archiving(tmp_path))
     node = cluster.nodes[0]
     with node.client() as client:
-        client.ok("XADD", "deadline-0", "*", "event_name", "Due", "delay", 3600000)  # raises the data format
+        client.ok("XADD", "deadline-0", "*", "event_name", "Due", "delay", 3600000)
     stored = first_position(node, "order-1")
     wait_in_archive(node, stored)
     args = {"archive": [], "until": ["--until", str(stored)]}.get(source)
