@@ -485,13 +485,12 @@ static bool write_meta(struct restore *restore)
     json_object_set_new(meta->json, "node", json_pack("{s:i, s:i}", "count", 1, "index", 0));
     json_object_set_new(meta->json, "replication", json_pack("{s:i}", "factor", 1));
     json_object_set_new(meta->json, "logs", logs);
-    meta->bucket_count = (uint32_t)restore->bucket_count;
     for (size_t i = 0; i < restore->count; i++)
         meta->format = (uint32_t)max_u64(meta->format, restore->sources[i].meta->format);
     meta_raise_format(meta, DATA_FORMAT);
     meta_set_generation(meta, restore->generation);
     meta->dir = restore->part;
-    upgrade_buckets(meta, &restore->log);
+    upgrade_buckets(meta, (uint32_t)restore->bucket_count, &restore->log);
     bool written = meta_save(meta, &error) == ERR_OK;
     if (!written)
         fprintf(stderr, "sierradb: %.*s", (int)error.len, (char *)error.ptr);

@@ -26,7 +26,7 @@ enum err upgrade_directory(struct meta *meta, const struct log *log, struct buf 
     const uint32_t format = meta->format;
     if (format >= DATA_FORMAT_MIN)
         return ERR_OK;
-    upgrade_buckets(meta, log);
+    upgrade_buckets(meta, meta->bucket_count, log);
     meta_raise_format(meta, DATA_FORMAT_MIN);
     const enum err err = meta_save(meta, error);
     if (err == ERR_OK)
@@ -35,11 +35,11 @@ enum err upgrade_directory(struct meta *meta, const struct log *log, struct buf 
 }
 
 /* A bucket that gets no snapshot here replays its log instead, and reports any corruption. */
-void upgrade_buckets(const struct meta *meta, const struct log *log)
+void upgrade_buckets(const struct meta *meta, uint32_t bucket_count, const struct log *log)
 {
     if (meta->format >= FORMAT_OF_GROUPS)
         return;
-    for (uint32_t bucket = 0; bucket < meta->bucket_count; bucket++) {
+    for (uint32_t bucket = 0; bucket < bucket_count; bucket++) {
         struct disk *disk = meta_had_log(meta, bucket)
                                 ? disk_posix_open(layout_bucket(meta->dir, bucket).text, log)
                                 : NULL;

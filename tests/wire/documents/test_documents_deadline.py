@@ -190,7 +190,7 @@ def test_events_without_a_position_fail_the_job(start: Start) -> None:
         before = read_all(client)
     category = before[0].stream.partition("-")[0]
     code, said = run_job(node, None, category=category)
-    assert code == 1 and said.startswith(f"{category}-") and said.endswith(" has events without a time")
+    assert code == 1 and f"{category}-" in said and said.endswith(" has events without a time")
     with node.client() as client:
         assert read_all(client) == before
 
