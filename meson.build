@@ -2,12 +2,15 @@ project('sierradb', 'c',
   version: '0.8.0',
   license: 'Apache-2.0',
   meson_version: '>=1.0.0',
-  default_options: [
-    # This is C23, by the name that Debian 12's meson and GCC know too.
-    'c_std=gnu2x', 'warning_level=3', 'buildtype=debugoptimized', 'b_pie=true',
-  ])
+  default_options: ['warning_level=3', 'buildtype=debugoptimized', 'b_pie=true'])
 
 cc = meson.get_compiler('c')
+# The option c_std knows this name only from meson 1.4 on.
+if not cc.has_argument('-std=gnu23')
+  error('SierraDB needs GCC 14 or clang 18, or newer, and this is @0@ @1@: build on Debian 13, or set CC'.format(
+    cc.get_id(), cc.version()))
+endif
+add_project_arguments('-std=gnu23', language: 'c')
 add_project_arguments(cc.get_supported_arguments([
   '-Wshadow', '-Wconversion', '-Wswitch-enum', '-Wstrict-prototypes', '-Wvla',
   '-Wmissing-prototypes', '-Wno-gnu-zero-variadic-macro-arguments',

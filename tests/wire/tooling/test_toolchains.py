@@ -46,11 +46,17 @@ def without_python(folder: Path, micromamba: str) -> str:
     return f"{folder}/bin:{os.environ['PATH']}"
 
 
-@pytest.mark.parametrize(("name", "argument"), [("deploy/run", "--version"), ("deploy/package", "--tarball")])
+@pytest.mark.parametrize(("name", "argument"), [
+    ("deploy/run", "--version"), ("deploy/package", "--tarball"), ("tests/run", "--list")])
 def test_a_script_refuses_an_old_compiler(name: str, argument: str, old_compiler: str) -> None:
     done = run(Path(ROOT, name), argument, CC=old_compiler)
     [line] = (line for line in done.stderr.splitlines() if not line.startswith("==> installing"))
     assert done.returncode == 1 and line.startswith(f"error: {NEEDS_COMPILER}, and {old_compiler} isn't")
+
+
+def test_meson_refuses_an_old_compiler(old_compiler: str, tmp_path: Path) -> None:
+    done = run("meson", "setup", tmp_path / "build", ROOT, CC=old_compiler)
+    assert done.returncode == 1 and NEEDS_COMPILER in done.stdout
 
 
 def test_a_missing_python_is_installed_once(checkout: Path) -> None:
@@ -66,7 +72,11 @@ def test_no_other_python_stands_in(checkout: Path) -> None:
     assert done.stderr.splitlines()[-1].startswith(f"error: this needs Python {VERSION}")
 
 
-def test_an_environment_of_another_python_is_made_again(checkout: Path) -> None:
+@pytest.mark.parametrize("is_link", [False, True])
+def test_an_environment_of_another_python_is_made_again(checkout: Path, is_link: bool) -> None:
+    if is_link:
+        (checkout / "elsewhere").mkdir()
+        (checkout / ".venv").symlink_to("elsewhere")
     for name in "python", "pip":
         script(checkout / ".venv/bin" / name, "echo Python 3.11.2")
     done = run("bash", "-euc", 'root=$0; . "$root/deploy/common.sh"; venv --no-index pip', checkout)
