@@ -49,10 +49,14 @@ class Node:
 
 
 class Host:
-    """A URL's host and port, redis-py's options for it, and the nodes that its latest lookup has found."""
+    """A URL's host and port, redis-py's options for it, and the nodes that its latest lookup has found.
+
+    `settings` is a connection of redis-py that is never opened. It checks the options, and has their defaults."""
 
     def __init__(self, address: str, options: dict[str, Any]) -> None:
         self.address, self.options = address, options
+        pool = redis.ConnectionPool(**options)
+        self.settings: Any = pool.connection_class(**pool.connection_kwargs)
         self.name: str = options["host"]
         self.nodes = [Node(self)]
         self._known: dict[str, Node] = {}  # an address that comes back is the same node, which a request has tried

@@ -1,4 +1,4 @@
-"""Sends the asyncio client's requests on redis-py's connections, and keeps the idle ones for reuse.
+"""Sends the asyncio client's requests, and keeps the idle connections for reuse.
 
 A Send is one try of a pipeline on one node. It has a connection to itself, because replies come in order: on a shared
 one, a call that waits for a locked stream would hold up all behind it. A connection belongs to the event loop that
@@ -6,10 +6,7 @@ opened it, so each loop has its own pool, and its own queues for `max_connection
 nothing from the others.
 
 A connection is closed if its exchange fails or is cancelled, so no unread reply reaches the next call. A failure to
-connect raises NotSentError, which tells the session that the commands have had no effect.
-
-After the login, redis-py's timeout is off, since it limits a whole transfer instead of its silence. This file uses its
-private names `_reader`, `_writer` and `_connection_arguments`, for which pyproject.toml bounds its version."""
+connect raises NotSentError, which tells the session that the commands have had no effect."""
 
 import asyncio
 import math
@@ -17,52 +14,51 @@ import os
 import time
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, override
 
 import redis
-import redis.asyncio
 
 from .addresses import Node
 from .effects import Command, NotSentError, Send
 from .queues import Queues
 from .transfers import (
-    GREETING,
     PIECE_BYTES,
-    TIMEOUTS,
+    Replies,
+    check_login,
     checked_idle_s,
-    limit_unsent,
-    lookup_timeout_of,
+    connect_timeout_of,
+    connecting,
+    credentials_of,
+    greeting_of,
+    may_leave_watches,
     pack,
     pieces_of,
     timeout_of,
+    tls_of,
 )
 
 
-class Connection:
-    """One of redis-py's connections, which a timer closes when it is silent or idle for too long, or at a deadline.
+class Connection(asyncio.Protocol):
+    """A connection, which a timer closes when it is silent or idle for too long, or at a deadline.
 
     A timer for each request would cost more than the request's own work. So a pending timer is kept if it isn't too
     late, and it sets the next one if it turns out to be early."""
 
-    def __init__(self, node: Node, inner: Any) -> None:
-        self._node, self._inner, self._transport = node, inner, inner._writer.transport
+    _transport: asyncio.Transport
+
+    def __init__(self, node: Node) -> None:
+        self._node, self._replies = node, Replies()
         self._opened_at = self._heard_at = time.monotonic()
         self._silence_s = self._until = self._timer_at = math.inf
         self._timer: asyncio.TimerHandle | None = None
-        self._has_timed_out = False
-        self._feed, inner._reader.feed_data = inner._reader.feed_data, self._on_data
-        inner.socket_timeout = None
-        self._transport.set_write_buffer_limits(PIECE_BYTES)
-        limit_unsent(self._transport.get_extra_info("socket"))
+        self._changed: asyncio.Future[None] | None = None  # what an exchange waits for
+        self._failure: redis.RedisError | None = None  # why the connection is closed
+        self._is_full = False
 
-    async def is_usable(self) -> bool:
+    def is_usable(self) -> bool:
         """Tells whether this idle connection is open at both ends, and needn't be renewed."""
-        try:
-            return self._opened_at >= self._node.renewed_at and not (
-                await self._inner.can_read() or self._transport.is_closing()
-            )
-        except (redis.RedisError, OSError):
-            return False
+        is_current = self._opened_at >= self._node.renewed_at
+        return is_current and not self._replies.has_data() and not self._transport.is_closing()
 
     def limit(self, silence_s: float, until: float = math.inf) -> None:
         """From now on, closes the connection after this much silence, or at the time `until`."""
@@ -71,32 +67,17 @@ class Connection:
             self._watch()
 
     async def exchange(self, commands: Sequence[Command]) -> list[Any]:
-        """Sends a pipeline and reads all replies. After an error it sends UNWATCH, or the server would keep watches."""
-        inner = self._inner
-        data = pack(commands, inner)
-        if inner.health_check_interval:
-            await inner.check_health()
-        if len(data) <= PIECE_BYTES:
-            self._write(data)
-        else:
-            await self._upload(data)
-        replies, has_failed = [], False
-        for _ in commands:
-            try:
-                replies.append(await inner.read_response(disconnect_on_error=False))
-            except redis.ResponseError as error:
-                replies.append(error)
-                has_failed = True
-        if has_failed and len(commands) > 1:
+        """Sends a pipeline, and reads all replies."""
+        replies: list[Any] = []
+        for piece in pieces_of(pack(commands, self._node.host.settings)):
+            while self._is_full or self._transport.is_closing():
+                await self._change()
+            self._transport.write(piece)
+        while not self._replies.fill(replies, len(commands)):
+            await self._change()
+        if may_leave_watches(replies):
             await self.exchange([["UNWATCH"]])
         return replies
-
-    def fail(self, error: BaseException) -> None:
-        """Closes the connection after an error. Raises redis.TimeoutError if the timer has caused that error."""
-        self.close()
-        if self._has_timed_out and isinstance(error, redis.ConnectionError):
-            self._node.renew_connections()
-            raise redis.TimeoutError(f"no reply in time from {self._node.ip}") from None
 
     def close(self) -> None:
         """Closes the connection without waiting, and drops what is still unsent. A call that uses it fails."""
@@ -104,27 +85,42 @@ class Connection:
             self._timer.cancel()
         if not self._transport.is_closing():
             self._transport.abort()
-        self._inner._writer = None  # redis-py would warn of a connection that it hasn't closed itself
 
-    def _on_data(self, data: bytes) -> None:
+    @override
+    def connection_made(self, transport: Any) -> None:
+        self._transport = transport
+        transport.set_write_buffer_limits(PIECE_BYTES)
+
+    @override
+    def data_received(self, data: bytes) -> None:
+        self._replies.feed(data)
+        self._wake()
+
+    @override
+    def pause_writing(self) -> None:
+        self._is_full = True
+
+    @override
+    def resume_writing(self) -> None:
+        self._is_full = False
+        self._wake()
+
+    @override
+    def connection_lost(self, exc: Exception | None) -> None:
+        why = f"has failed: {exc}" if exc else "was closed"
+        self._failure = self._failure or redis.ConnectionError(f"the connection to {self._node.ip} {why}")
+        self._wake()
+
+    async def _change(self) -> None:
+        if self._failure:
+            raise self._failure
+        self._changed = asyncio.get_running_loop().create_future()
+        await self._changed
+
+    def _wake(self) -> None:
         self._heard_at = time.monotonic()
-        self._feed(data)
-
-    def _write(self, data: bytes | memoryview) -> None:
-        """Writes past redis-py, which would reopen a closed connection without the greeting."""
-        if self._transport.is_closing():
-            raise redis.ConnectionError("the connection was closed")
-        self._transport.write(data)
-
-    async def _upload(self, data: bytes) -> None:
-        writer = self._inner._writer
-        for piece in pieces_of(data):
-            self._write(piece)
-            try:
-                await writer.drain()
-            except OSError as error:
-                raise redis.ConnectionError(f"the connection has failed during the request: {error}") from error
-            self._heard_at = time.monotonic()
+        if self._changed and not self._changed.done():
+            self._changed.set_result(None)
 
     def _watch(self) -> None:
         if self._timer:
@@ -137,8 +133,9 @@ class Connection:
         if time.monotonic() < min(self._heard_at + self._silence_s, self._until):
             self._watch()
         else:
-            self._has_timed_out = True
+            self._failure = redis.TimeoutError(f"no reply in time from {self._node.ip}")
             self.close()
+            self._wake()
 
 
 class Pool:
@@ -167,14 +164,16 @@ class Connections:
     async def send(self, send: Send) -> list[Any]:
         """Carries out one try, and returns its replies. Error replies are among them as values."""
         idle = self._pool().idle[send.node]
-        connection = await reuse(idle) or await connect(send)
-        connection.limit(timeout_of(send, "socket_timeout") or math.inf, send.until)
+        connection = reuse(idle) or await connect(send)
+        connection.limit(timeout_of(send), send.until)
         try:
             while send.gate and (question := send.gate(connection)):
                 question.on_reply(*await connection.exchange([question.command]))
             replies = await connection.exchange(send.commands)
         except BaseException as error:
-            connection.fail(error)
+            connection.close()
+            if isinstance(error, redis.TimeoutError):
+                send.node.renew_connections()
             raise
         if self._is_closed:
             connection.close()
@@ -200,17 +199,17 @@ class Connections:
         return self._pools[loop]
 
 
-def time_limit(seconds: float | None, until: float) -> asyncio.Timeout:
+def time_limit(seconds: float, until: float) -> asyncio.Timeout:
     """Returns a limit that ends after these seconds, or at the time `until` if that is earlier."""
-    seconds = min(seconds or math.inf, until - time.monotonic())
+    seconds = min(seconds, until - time.monotonic())
     return asyncio.timeout(seconds if seconds < math.inf else None)
 
 
-async def reuse(idle: list[Connection]) -> Connection | None:
+def reuse(idle: list[Connection]) -> Connection | None:
     """Returns a usable idle connection, or None."""
     while idle:
         connection = idle.pop()
-        if await connection.is_usable():
+        if connection.is_usable():
             return connection
         connection.close()
     return None
@@ -221,40 +220,40 @@ async def connect(send: Send) -> Connection:
     host = send.node.host
     try:
         try:
-            async with time_limit(lookup_timeout_of(send), send.until):
+            async with time_limit(connect_timeout_of(send), send.until):
                 await asyncio.wrap_future(host.look_up())
         except OSError as error:
             raise host.failure_of_lookup(error) from error
         send.node.check_address()
-        return Connection(send.node, await log_in(send))
+        return await log_in(await open_connection(send), send)
     except redis.RedisError as error:
         raise NotSentError from error
 
 
-async def log_in(send: Send) -> Any:
-    """Returns redis-py's connection to the node's address. A certificate is checked against the host's name."""
+async def open_connection(send: Send) -> Connection:
+    """Connects to the node's address. A certificate is checked against the host's name."""
+    node, host, loop = send.node, send.node.host, asyncio.get_running_loop()
+    with connecting(node) as sock:
+        sock.setblocking(False)
+        async with time_limit(connect_timeout_of(send), send.until):
+            await loop.sock_connect(sock, (node.ip, host.settings.port))
+            tls = tls_of(host)
+            name = host.name if tls else None
+            return (await loop.create_connection(lambda: Connection(node), sock=sock, ssl=tls, server_hostname=name))[1]
 
-    def arguments() -> dict[str, Any]:
-        own = {**type(inner)._connection_arguments(inner), "host": node.ip}
-        return own | {"server_hostname": node.host.name} if "ssl" in own else own
 
-    node = send.node
-    options: dict[str, Any] = node.host.options | {name: timeout_of(send, name) for name in TIMEOUTS}
-    if "connection_class" in options:  # redis-py's blocking class for TLS
-        options["connection_class"] = redis.asyncio.SSLConnection
-    factory = redis.asyncio.ConnectionPool(**options)
-    inner: Any = factory.connection_class(**factory.connection_kwargs)
-    inner._connection_arguments = arguments
+async def log_in(connection: Connection, send: Send) -> Connection:
+    """Returns the connection once it is ready for requests. After a failure, it is closed."""
+    host, credentials = send.node.host, credentials_of(send.node.host)
     try:
-        async with time_limit(None, send.until):
-            await inner.connect()
-            await inner.send_command(*GREETING)
-            await inner.read_response()
+        async with time_limit(math.inf, send.until):
+            login: list[Command] = [("AUTH", *await credentials.get_credentials_async())] if credentials else []
+            connection.limit(timeout_of(send))
+            for commands in login, greeting_of(host):
+                check_login(commands, await connection.exchange(commands))
     except BaseException as error:
-        await inner.disconnect(nowait=True)
+        connection.close()
         if isinstance(error, TimeoutError):
             raise redis.TimeoutError("no reply before the deadline") from None
         raise
-    finally:
-        del inner._connection_arguments
-    return inner
+    return connection

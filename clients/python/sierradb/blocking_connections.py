@@ -1,16 +1,18 @@
-"""Sends the blocking client's requests on redis-py's connections, and keeps the idle ones for reuse.
+"""Sends the blocking client's requests, and keeps the idle connections for reuse.
 
 A Send is one try of a pipeline on one node, which must end by its time `until`. It has a connection to itself, and the
 session limits how many run at a time. A failure to connect raises NotSentError, which tells the session that the
 commands have had no effect. A timer closes the connections that have been idle for too long.
 
-redis-py's own pool isn't used: it has no deadline, and older versions take a lock that a signal handler can't. Two
-of its private names are, `_sock` and `_wrap_socket_with_ssl`, for which pyproject.toml bounds its version."""
+redis-py's own connections aren't used: they have no deadline, and can't check a certificate against a host's name while
+they connect to a chosen one of its addresses."""
 
 import contextlib
 import math
 import os
+import selectors
 import socket
+import ssl
 import threading
 import time
 from collections.abc import Sequence
@@ -21,74 +23,106 @@ import redis
 from .addresses import Node
 from .effects import Command, NotSentError, Send
 from .transfers import (
-    GREETING,
-    PIECE_BYTES,
-    TIMEOUTS,
+    Replies,
+    check_login,
     checked_idle_s,
-    limit_unsent,
-    lookup_timeout_of,
+    connect_timeout_of,
+    connecting,
+    credentials_of,
+    greeting_of,
+    may_leave_watches,
     pack,
     pieces_of,
     timeout_of,
+    tls_of,
 )
 
 SWEEPS_PER_IDLE_TIME = 4
+RECEIVE_BYTES = 64 << 10  # more than a record of TLS, so that none stays decrypted but unread
+WOULD_BLOCK = BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError
+# The default selector would take a second file descriptor for each connection.
+Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
-class DeadlineSocket:
-    """Gives a socket a deadline. Its own timeout holds for each call, so a slowly arriving reply could outlast that."""
+class Connection:
+    """A socket whose calls wait for at most `silence_s` each, and all together until the time `until`.
 
-    def __init__(self, inner: socket.socket, until: float) -> None:
-        self._inner, self.until = inner, until
-        self._is_plain_file = os.name == "posix" and type(inner) is socket.socket
-        self.fileno, self.gettimeout, self.settimeout = inner.fileno, inner.gettimeout, inner.settimeout
+    It doesn't block, since a socket with a timeout also polls before each send, which nearly always has room."""
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._inner, name)
+    def __init__(self, sock: socket.socket, send: Send) -> None:
+        self._socket, self._node, self._replies, self._selector = sock, send.node, Replies(), Selector()
+        self.silence_s, self.until = timeout_of(send), send.until
+        self.pid, self.idle_since = os.getpid(), time.monotonic()
+        self._opened_at = self.idle_since
+        sock.setblocking(False)
+        self._selector.register(sock, selectors.EVENT_READ)
 
-    def recv(self, *arguments: Any) -> bytes:
-        """Receives bytes before the deadline."""
-        return self._limited().recv(*arguments)
+    def is_usable(self) -> bool:
+        """Tells whether this idle connection belongs to this process, is open at both ends, and needn't be renewed."""
+        is_current = self.pid == os.getpid() and self._opened_at >= self._node.renewed_at
+        return is_current and not self._replies.has_data() and not self._selector.select(0)
 
-    def recv_into(self, *arguments: Any) -> int:
-        """Receives into a buffer before the deadline."""
-        return self._limited().recv_into(*arguments)
+    def exchange(self, commands: Sequence[Command]) -> list[Any]:
+        """Sends a pipeline, and reads all replies."""
+        data, replies = pack(commands, self._node.host.settings), list[Any]()
+        try:
+            for piece in pieces_of(data):
+                self._write(piece)
+            while not self._replies.fill(replies, len(commands)):
+                self._receive()
+        except OSError as error:
+            raise redis.ConnectionError(f"the connection to {self._node.ip} has failed: {error}") from error
+        if may_leave_watches(replies):
+            self.exchange([["UNWATCH"]])
+        return replies
 
-    def sendall(self, data: bytes) -> None:
-        """Sends all bytes before the deadline. The socket's timeout holds for each piece.
+    def close(self) -> None:
+        """Closes the socket. Its own process also ends the connection, of which a fork may have a copy."""
+        if self.pid == os.getpid():
+            with contextlib.suppress(OSError):
+                self._socket.shutdown(socket.SHUT_RDWR)
+        self._socket.close()
 
-        A socket with a timeout polls before each send, and each system call passes the interpreter to another thread.
-        The kernel nearly always has room for a request, so a plain write is tried first."""
-        inner, sent = self._limited(), 0
-        if self._is_plain_file and len(data) <= PIECE_BYTES:
+    def __del__(self) -> None:
+        self._socket.close()
+
+    def _write(self, piece: memoryview) -> None:
+        while piece:
             try:
-                sent = os.write(inner.fileno(), data)
-            except BlockingIOError:
-                sent = 0
-        if sent < len(data):
-            for piece in pieces_of(data[sent:]):
-                self._limited().sendall(piece)
+                piece = piece[self._socket.send(piece) :]
+            except WOULD_BLOCK:
+                self._selector.modify(self._socket, selectors.EVENT_WRITE)
+                self._wait()
+                self._selector.modify(self._socket, selectors.EVENT_READ)
 
-    def _limited(self) -> socket.socket:
-        timeout = self.gettimeout()
-        if (shorter := within(self.until, timeout)) != timeout:
-            self.settimeout(shorter)
-        return self._inner
+    def _receive(self) -> None:
+        self._wait()
+        try:
+            data = self._socket.recv(RECEIVE_BYTES)
+        except WOULD_BLOCK:  # a record of TLS is incomplete
+            return
+        if not data:
+            raise redis.ConnectionError(f"{self._node.ip} has closed the connection")
+        self._replies.feed(data)
+
+    def _wait(self) -> None:
+        if not self._selector.select(within(self.until, self.silence_s)):
+            raise redis.TimeoutError(f"no reply in time from {self._node.ip}")
 
 
-def within(until: float, timeout: float | None) -> float | None:
-    """Returns the timeout, shortened to end by `until`. Raises redis.TimeoutError if that time has passed."""
-    left = until - time.monotonic()
+def within(until: float, timeout: float) -> float | None:
+    """Returns the timeout, shortened to end by `until`, or None for no limit. Raises if that time has passed."""
+    left = min(until - time.monotonic(), timeout)
     if left <= 0:
         raise redis.TimeoutError("no reply before the deadline")
-    return left if left < (math.inf if timeout is None else timeout) else timeout
+    return left if left < math.inf else None
 
 
 class Connections:
     """The idle connections of one client. No lock is needed, because a list's `append` and `pop` are atomic."""
 
     def __init__(self, idle_s: float | None) -> None:
-        self._idle: dict[Node, list[Any]] = {}  # the connection that was used last is at the end
+        self._idle: dict[Node, list[Connection]] = {}  # the connection that was used last is at the end
         self._is_closed = False
         self._idle_s = checked_idle_s(idle_s)
         self._timer: threading.Timer | None = None
@@ -103,10 +137,10 @@ class Connections:
             raise NotSentError from error
         try:
             while send.gate and (question := send.gate(connection)):
-                question.on_reply(*exchange(connection, [question.command]))
-            replies = exchange(connection, send.commands)
+                question.on_reply(*connection.exchange([question.command]))
+            replies = connection.exchange(send.commands)
         except BaseException as error:
-            connection.disconnect()  # its unread replies and its watches must not reach the next caller
+            connection.close()  # its unread replies and its watches must not reach the next caller
             if isinstance(error, redis.TimeoutError):
                 send.node.renew_connections()
             raise
@@ -141,86 +175,51 @@ class Connections:
             for connection in [one for one in list(idle) if one.idle_since < oldest]:
                 with contextlib.suppress(ValueError):  # another thread has taken it
                     idle.remove(connection)
-                    connection.disconnect()
+                    connection.close()
         self._timer_pid = 0
         if any(list(self._idle.values())):
             self._set_timer()
 
 
-def close_all(idle: list[Any]) -> None:
+def close_all(idle: list[Connection]) -> None:
     """Closes the list's connections, while other threads may still take some."""
     with contextlib.suppress(IndexError):
         while True:
-            idle.pop().disconnect()
+            idle.pop().close()
 
 
-def reuse(idle: list[Any], send: Send) -> Any:
-    """Returns an idle connection of this process that the server hasn't closed, and that needn't be renewed."""
+def reuse(idle: list[Connection], send: Send) -> Connection | None:
+    """Returns a usable idle connection, with the Send's time limits, or None."""
     while True:
         try:
             connection = idle.pop()
         except IndexError:
             return None
-        try:
-            limited = connection.limited
-            limited.until = math.inf
-            is_current = connection.pid == os.getpid() and connection.opened_at >= send.node.renewed_at
-            if is_current and not connection.can_read():
-                if limited.gettimeout() != (timeout := timeout_of(send, "socket_timeout")):
-                    limited.settimeout(timeout)
-                limited.until = send.until
-                return connection
-        except (redis.RedisError, OSError):
-            pass
-        connection.disconnect()
+        if connection.is_usable():
+            connection.silence_s, connection.until = timeout_of(send), send.until
+            return connection
+        connection.close()
 
 
-def connect(send: Send) -> Any:
+def connect(send: Send) -> Connection:
     """Connects to the node's address, and logs in. A certificate is checked against the host's name."""
-    node, host, until = send.node, send.node.host, send.until
-
-    def greet(connection: Any) -> None:
-        limit_unsent(connection._sock)
-        connection.limited = connection._sock = DeadlineSocket(connection._sock, until)
-        connection.socket_timeout = host.options["socket_timeout"]
-        connection.on_connect()
-        connection.send_command(*GREETING)
-        connection.read_response()
-
-    def begin_tls(sock: socket.socket) -> Any:
-        connection.host = host.name
-        return type(connection)._wrap_socket_with_ssl(connection, sock)
-
+    node, host, until, seconds = send.node, send.node.host, send.until, connect_timeout_of(send)
     try:
-        host.look_up().result(within(until, lookup_timeout_of(send)))
+        host.look_up().result(within(until, seconds))
     except OSError as error:
         raise host.failure_of_lookup(error) from error
     node.check_address()
-    timeouts = {name: within(until, timeout_of(send, name)) for name in TIMEOUTS}
-    options: dict[str, Any] = host.options | timeouts | {"host": node.ip}
-    factory = redis.ConnectionPool(**options, redis_connect_func=greet)
-    connection: Any = factory.connection_class(**factory.connection_kwargs)
-    connection.opened_at, connection._wrap_socket_with_ssl = time.monotonic(), begin_tls
+    with connecting(node) as sock:
+        sock.settimeout(within(until, seconds))
+        sock.connect((node.ip, host.settings.port))
+        if tls := tls_of(host):
+            sock.settimeout(within(until, seconds))
+            sock = tls.wrap_socket(sock, server_hostname=host.name)
+    connection, credentials = Connection(sock, send), credentials_of(host)
     try:
-        connection.connect()
+        for commands in [("AUTH", *credentials.get_credentials())] if credentials else [], greeting_of(host):
+            check_login(commands, connection.exchange(commands))
     except BaseException:
-        connection.disconnect()
+        connection.close()
         raise
-    finally:
-        del connection._wrap_socket_with_ssl  # a cycle would keep the socket of a dropped client open
     return connection
-
-
-def exchange(connection: Any, commands: Sequence[Command]) -> list[Any]:
-    """Sends a pipeline and reads all replies. After an error it sends UNWATCH, or the server would keep the watches."""
-    connection.send_packed_command([pack(commands, connection)])
-    replies, has_failed = [], False
-    for _ in commands:
-        try:
-            replies.append(connection.read_response())
-        except redis.ResponseError as error:
-            replies.append(error)
-            has_failed = True
-    if has_failed and len(commands) > 1:
-        exchange(connection, [["UNWATCH"]])
-    return replies

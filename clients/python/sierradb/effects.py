@@ -43,7 +43,7 @@ class Send(NamedTuple):
 
 
 class NotSentError(Exception):
-    """A Send got no connection, so nothing was sent. The cause is redis-py's error."""
+    """A Send got no connection, so nothing was sent. The cause is a RedisError."""
 
 
 class Sleep(NamedTuple):

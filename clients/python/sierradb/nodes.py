@@ -26,6 +26,8 @@ from .keys import partition_of
 # A URL overrides these.
 DEFAULT_OPTIONS = {"port": 9090, "socket_connect_timeout": 2.0, "socket_timeout": 5.0, "max_connections": 64}
 FIXED_OPTIONS = {"protocol": 2, "decode_responses": False, "encoding_errors": "surrogateescape"}
+# These act within redis-py's own connections, which the library doesn't use. To ignore them would be unsafe.
+REFUSED_OPTIONS = "redis_connect_func", "ssl_validate_ocsp", "ssl_validate_ocsp_stapled"
 LIBRARY, VERSION = "sierradb-python", "0.4.0"
 TABLE_S = 5.0
 # In a cluster, a call doesn't need the node that it asks for the table, and bears only this much of its silence.
@@ -52,18 +54,19 @@ def parse_host(url: str, defaults: dict[str, Any]) -> Host:
         options = DEFAULT_OPTIONS | defaults | parse_url(url) | FIXED_OPTIONS
         if not options.keys() & {"lib_name", "lib_version", "driver_info"}:
             options["driver_info"] = redis.DriverInfo(name=LIBRARY, lib_version=VERSION)  # for CLIENT LIST
-        pool = redis.ConnectionPool(**options)
-        pool.connection_class(**pool.connection_kwargs)  # rejects unknown options
+        host = Host(parts.netloc.rpartition("@")[2], options) if "host" in options else None
     except (ValueError, TypeError, redis.RedisError) as error:
         if unknown := [name for name in defaults if f"unexpected keyword argument '{name}'" in str(error)]:
             raise ValueError(f"there is no option `{unknown[0]}`, neither in this library nor in redis-py") from None
-        options = {}
-    if "host" not in options:
+        host = None
+    if not host:
         raise ValueError(
             "a URL must look like redis://user:password@host:9090, or rediss://... for TLS, with only redis-py's "
             "options in its query. Percent-encode special characters in the password"
         )
-    return Host(parts.netloc.rpartition("@")[2], options)
+    if refused := [name for name in REFUSED_OPTIONS if options.get(name)]:
+        raise ValueError(f"this library doesn't support redis-py's option `{refused[0]}`")
+    return host
 
 
 class Nodes:

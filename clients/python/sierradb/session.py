@@ -88,12 +88,10 @@ def may_be_done(refusal: RefusedError, *, is_raw: bool) -> bool:
 
 
 def refusal_of_unsent(unsent: NotSentError, node: Node) -> RefusedError:
-    """Returns the refusal for a failure to connect, with the code TLS if a certificate is the cause.
-
-    Unless redis-py failed while it was connecting, the `__context__` is an exception that the caller was handling."""
-    error, has_tls = unsent.__cause__, "connection_class" in node.host.options
-    if has_tls and error and " connecting to " in str(error) and isinstance(error.__context__, TLS_MISTAKES):
-        return RefusedError("TLS", f"{error} Check the host's name and the option ssl_ca_certs", node.address)
+    """Returns the refusal for a failure to connect, with the code TLS if a certificate is the cause."""
+    error = unsent.__cause__
+    if error and isinstance(error.__cause__, TLS_MISTAKES):
+        return RefusedError("TLS", f"{error}. Check the host's name and the option ssl_ca_certs", node.address)
     return refusal_of(error, node)
 
 

@@ -12,9 +12,11 @@ import threading
 
 import pytest
 import redis
+from driven import Driven
 from links import Link
 from sierradb import AsyncClient, Client, NewEvent, UnavailableError
-from sierradb.blocking_connections import DeadlineSocket
+from sierradb.blocking_connections import Connection
+from sierradb.effects import Send
 from sierradb.nodes import ASK_S, Nodes
 from sierradb.places import Places
 from sierradb.transfers import PIECE_BYTES, limit_unsent, pack
@@ -46,17 +48,31 @@ def test_a_request_has_the_bytes_that_redis_py_would_send(encoding):
 def test_a_request_is_complete_although_the_kernel_takes_only_a_part():
     near, far = socket.socketpair()
     near.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
-    near.settimeout(DEADLINE_S)
-    requests = [bytes([number]) * 30_000 + b"end" for number in range(20)]
+    command = ["ECHO", *(bytes([number]) * 30_000 + b"end" for number in range(20))]
+    request, received = pack([command], redis.Connection()), []
 
-    def send():
-        with near:
-            for request in requests:
-                DeadlineSocket(near, math.inf).sendall(request)
+    def serve():
+        with far, far.makefile("rb") as incoming:
+            received.append(incoming.read(len(request)))
+            far.sendall(b"+OK\r\n")
 
-    threading.Thread(target=send).start()
-    with far, far.makefile("rb") as received:
-        assert received.read() == b"".join(requests)
+    threading.Thread(target=serve).start()
+    node = Nodes(["redis://a"], {"socket_timeout": DEADLINE_S}, routes=False).current
+    assert Connection(near, Send(node, [])).exchange([command]) == [b"OK"] and received == [request]
+
+
+@pytest.mark.parametrize("kind", [Client, Driven])
+def test_redis_py_s_options_for_the_login_apply(kind, store, name):
+    credentials = redis.UsernamePasswordCredentialProvider("shop", "password")
+    url = store.urls()[0].replace("shop:password@", "")
+    with contextlib.closing(kind(url, credential_provider=credentials, client_name=name, timeout=DEADLINE_S)) as db:
+        [line] = db.execute(["CLIENT", "INFO"])
+    assert {f"name={name}", "user=shop", "lib-name=sierradb-python"} <= set(line.decode().split())
+
+
+def test_an_option_for_a_check_that_would_not_run_is_refused():
+    with pytest.raises(ValueError, match="ssl_validate_ocsp"):
+        Client("rediss://a", ssl_validate_ocsp=True)
 
 
 @pytest.mark.slow
