@@ -16,7 +16,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 sys.path[:0] = [ROOT, os.path.join(ROOT, "tests"), os.path.join(ROOT, "clients", "python")]
 
 import hiredis  # noqa: E402
-from sierradb.deciding import marker_of  # noqa: E402
+from sierradb.markers import marker_of  # noqa: E402
 from sierradb.reading import STREAM_FIELDS  # noqa: E402
 from support.loopback import Ports, loopback_cluster  # noqa: E402
 from support.node import Node, first_port  # noqa: E402
