@@ -2,7 +2,6 @@
  * waiting to run. That includes the time for which a cgroup's quota has throttled it. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* A sample has the totals of /proc/self/schedstat at one time. */

@@ -74,9 +74,8 @@ static void check_work(uv_work_t *work)
     close(watch->fd);
 }
 
-static void check_done(uv_work_t *work, int status)
+static void check_done(uv_work_t *work, int)
 {
-    (void)status;
     struct watch *watch = work->data;
     const uint64_t sealed = watch->is_staged ? watch->end.segment : 0;
     watch->due_ns = watch->is_suspect ? 0 : uv_hrtime() + INTERVAL_NS + (sealed * SEGMENT_NS);

@@ -11,7 +11,6 @@
  * The budget changes only when work happens, never what it does. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum background_kind {

@@ -178,31 +178,31 @@ void config_release(struct config *config);
 
 /* Each writes a readable message to *error (may span lines) and returns ERR_CONFIG where
  * something is wrong. */
-enum err config_load_file(struct config *config, const char *path, struct buf *error) MUST_CHECK;
+enum err config_load_file(struct config *config, const char *path, struct buf *error);
 /* All SIERRADB_* variables of envp. */
-enum err config_load_env(struct config *config, char *const envp[], struct buf *error) MUST_CHECK;
+enum err config_load_env(struct config *config, char *const envp[], struct buf *error);
 /* One key by its dotted name ("segment.size_bytes"), value as text. `source` is named in the
  * error. */
 enum err config_set(struct config *config, const char *key, const char *value, const char *source,
-                    struct buf *error) MUST_CHECK;
+                    struct buf *error);
 /* Makes paths absolute, reads files with secrets and checks relations between keys (bucket.count a
  * power of two, <= partition.count, ...). */
-enum err config_finish(struct config *config, struct buf *error) MUST_CHECK;
+enum err config_finish(struct config *config, struct buf *error);
 
 /* Makes this folder of the data directory the data directory. Call it after config_finish. */
 void config_enter_folder(struct config *config, const char *name);
 
 /* The archive's part of config_finish, for a command that has set archive.url afterwards. */
-enum err config_finish_archive(struct config *config, struct buf *error) MUST_CHECK;
+enum err config_finish_archive(struct config *config, struct buf *error);
 
 /* Reads the secrets that are in files of their own (cluster.secret_file, network.password_file),
  * where they aren't known yet. config_finish does it. */
-enum err config_read_secrets(struct config *config, struct buf *error) MUST_CHECK;
+enum err config_read_secrets(struct config *config, struct buf *error);
 /* In the data directory: the cluster's secret, where a node that has joined or grown was given
  * none. */
 #define CONFIG_SECRET_FILE "secret"
 /* For such a node: reads that file if it is needed, and checks that there is a good secret. */
-enum err config_need_secret(struct config *config, struct buf *error) MUST_CHECK;
+enum err config_need_secret(struct config *config, struct buf *error);
 /* The file holds a secret, and every user of the machine may read it. */
 bool config_file_is_exposed(const struct config *config, const char *path);
 
@@ -212,7 +212,7 @@ void config_print(const struct config *config, struct buf *out);
 /* The same to be shown: (hidden) in place of secrets that are set. */
 void config_print_shown(const struct config *config, struct buf *out);
 enum err config_parse(struct config *config, struct span text, const char *source,
-                      struct buf *error) MUST_CHECK;
+                      struct buf *error);
 /* "host:port", an IPv6 address in brackets. */
 void config_print_peer(const struct config_peer *peer, struct buf *out);
 /* One key for people. */

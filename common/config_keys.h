@@ -46,7 +46,7 @@ void config_key_print(const struct config_key *key, struct buf *out);
 /* Sets one key from its text; in an error `where` ("FILE:LINE", "environment variable X") comes
  * first. */
 enum err config_assign(struct config *config, const struct config_key *key, const char *value,
-                       enum config_origin origin, const char *where, struct buf *error) MUST_CHECK;
+                       enum config_origin origin, const char *where, struct buf *error);
 enum config_origin config_origin_of(const struct config *config, const char *section,
                                     const char *name);
 /* "FILE:LINE", "environment variable X"; NULL: the default. */
@@ -57,13 +57,13 @@ void config_set_origin(struct config *config, const struct config_key *key,
 /* Remembers a value of the file's nodes[node] until config_finish knows which node this is. */
 void config_override(struct config *config, unsigned node, const struct config_key *key,
                      const char *value, const char *where);
-enum err config_apply_overrides(struct config *config, struct buf *error) MUST_CHECK;
+enum err config_apply_overrides(struct config *config, struct buf *error);
 /* How many entries the file's `nodes` has. */
 void config_set_node_entries(struct config *config, unsigned count);
 unsigned config_node_entries(const struct config *config);
 /* "where: key: expected <what the key takes>, got <got>" */
 enum err config_mismatch(const struct config_key *key, const char *got, const char *where,
-                         struct buf *error) MUST_CHECK;
+                         struct buf *error);
 
 /* --- checks --- */
 /* Appends "FILE:LINE: key: expected ..." to *error, without the place if the key wasn't given, and
@@ -73,16 +73,16 @@ enum err config_refuse(const struct config *config, struct buf *error, const cha
     __attribute__((format(printf, 5, 6)));
 /* Refuses a path that only a shell would expand. */
 enum err config_check_path(const struct config *config, struct buf *error, const char *section,
-                           const char *name, const char *path) MUST_CHECK;
+                           const char *name, const char *path);
 /* Checks that a cluster has a secret, and that its secrets are long enough. */
-enum err config_check_secrets(const struct config *config, struct buf *error) MUST_CHECK;
+enum err config_check_secrets(const struct config *config, struct buf *error);
 
 /* --- the section `archive` (config_archive.c) --- */
 struct config_refusal {
     const char *name;     /* of a key with a wrong value */
     const char *expected; /* NULL: nothing is wrong */
 };
-enum err config_take_aws_variables(struct config *config, struct buf *error) MUST_CHECK;
+enum err config_take_aws_variables(struct config *config, struct buf *error);
 struct config_refusal config_check_archive(const struct config *config);
 
 /* --- values (config_value.c): false where the text is none --- */
@@ -108,4 +108,4 @@ bool config_text_valid(const char *text);
  * of YAML, \U0001f511. False where the text isn't JSON: there, a backslash may be just that. */
 bool config_join_escapes(struct span json, struct buf *out);
 /* ERR_CONFIG: the text begins as TOML does, and as no valid configuration can. */
-enum err config_refuse_toml(struct span text, const char *source, struct buf *error) MUST_CHECK;
+enum err config_refuse_toml(struct span text, const char *source, struct buf *error);

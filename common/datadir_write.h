@@ -12,9 +12,9 @@
 /* Replaces dir/name atomically: writes dir/name.new, syncs it, renames it, and syncs the directory.
  * After a crash, the file has either its old content or all of the new one. */
 enum err datadir_write_file(const char *dir, const char *name, struct span content,
-                            struct buf *error) MUST_CHECK;
+                            struct buf *error);
 /* Makes the directory's entries durable. */
-enum err datadir_sync_dir(const char *path, struct buf *error) MUST_CHECK;
+enum err datadir_sync_dir(const char *path, struct buf *error);
 /* Writes all bytes, without a sync. Returns false with the cause in errno. A single write() isn't
  * enough: when the disk fills up, it stores a part and leaves errno as it was. */
-bool datadir_write_all(int fd, struct span bytes) MUST_CHECK;
+[[nodiscard]] bool datadir_write_all(int fd, struct span bytes);

@@ -4,7 +4,6 @@
  * followed by 24 random bits, so generations sort by time. Pure. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define GENERATION_INITIAL UINT64_C(0) /* the store was never restored or split */

@@ -6,7 +6,6 @@
  * without a position. It has a computed one, below POSITION_FLOOR. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/bytes.h"

@@ -1,7 +1,6 @@
 /* Finds how much memory and how many open files the system allows this process. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The soft limit of open files. The supervisor raises it to the hard one for all processes. */

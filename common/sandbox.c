@@ -431,9 +431,8 @@ static void restrict_rings(void)
 {
 }
 
-static bool restrict_calls(const struct sandbox *sandbox)
+static bool restrict_calls(const struct sandbox *)
 {
-    (void)sandbox;
     return false;
 }
 #endif

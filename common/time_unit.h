@@ -2,7 +2,6 @@
  * which unit. Pure. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum time_unit { TIME_NONE, TIME_S, TIME_MS, TIME_US, TIME_NS };

@@ -96,7 +96,6 @@ static void end_turn(void *ctx)
 
 /* An active idle handle makes libuv poll without sleeping. Its timers count milliseconds, which is
  * too coarse for gathering. */
-static void stay_awake(uv_idle_t *awake)
+static void stay_awake(uv_idle_t *)
 {
-    (void)awake;
 }

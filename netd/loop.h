@@ -25,6 +25,6 @@ struct netd_loop {
 
 /* Returns the errors of netd_init. */
 enum err netd_loop_init(struct netd_loop *loop, uv_loop_t *uv, struct config *config,
-                        const struct log *log, const struct child_args *args) MUST_CHECK;
+                        const struct log *log, const struct child_args *args);
 /* Maps the read caches from this descriptor on, one for each bucket that may run here. */
 void netd_map_shelves(struct netd *netd, int fd, unsigned count);

@@ -41,7 +41,7 @@ struct netd {
 /* Listens for other nodes. ERR_IO: it can't; the log says why. A list of
  * nodes changes config->listed, and a single node's first one the secret. */
 enum err netd_init(struct netd *netd, const struct netd_world *world, struct config *config,
-                   const struct child_args *args) MUST_CHECK;
+                   const struct child_args *args);
 /* Every NETD_TICK_MS. */
 void netd_tick(struct netd *netd);
 /* After whatever has happened. Returns the ms within which the next turn must come; UINT64_MAX:

@@ -49,7 +49,7 @@ void child_init(int argc, char **argv, const char *proc, struct child_args *ret_
                 struct config *ret_config, struct log *ret_log);
 /* Opens the link to the supervisor and says hello when it is up. */
 enum err child_open(uv_loop_t *loop, const struct child_args *args, const struct log *log,
-                    const struct child_callbacks *callbacks, struct child **ret_child) MUST_CHECK;
+                    const struct child_callbacks *callbacks, struct child **ret_child);
 /* The supervisor said hello: it knows that this process lives. */
 bool child_is_up(const struct child *child);
 void child_ready(struct child *child, uint64_t recovery_us);

@@ -28,7 +28,7 @@ static inline size_t cursor_left(const struct cursor *cursor)
 }
 
 /* Steps over one element of any type, with all that is nested in it (CURSOR_DEPTH_MAX deep). */
-enum err cursor_skip(struct cursor *cursor) MUST_CHECK;
+enum err cursor_skip(struct cursor *cursor);
 
 /* Takes `width` (0, 1, 2, 4 or 8) bytes as a big-endian number. */
 static inline enum err cursor_big_endian(struct cursor *cursor, unsigned width, uint64_t *ret_value)

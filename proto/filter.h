@@ -68,7 +68,7 @@ struct filter_event {
 /* Builds a filter from a copy of the list. Returns ERR_INVALID for more or longer words than
  * limits.h allows, an empty item, or a misplaced word, and ERR_CORRUPT if the list can't be
  * unpacked. */
-enum err filter_new(struct span list, struct filter **ret_filter) MUST_CHECK;
+enum err filter_new(struct span list, struct filter **ret_filter);
 /* Builds a filter for the events of `$deletions` with these types. A NULL ends the list. */
 struct filter *filter_new_of_deletions(const char *const *types);
 /* Accepts NULL. */

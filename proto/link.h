@@ -44,7 +44,7 @@ struct link_config {
 /* Opens the socket and starts listening or dialling; never blocks. ERR_INVALID: path too long;
  * ERR_IO. */
 enum err link_open(uv_loop_t *loop, const struct link_config *config,
-                   const struct link_callbacks *callbacks, struct link **ret_link) MUST_CHECK;
+                   const struct link_callbacks *callbacks, struct link **ret_link);
 /* Where messages are packed; they leave at the next link_flush. */
 struct buf *link_outbox(struct link *link);
 /* The same for messages that overtake what waits in the outbox: few and small ones. */

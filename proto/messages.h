@@ -169,7 +169,7 @@ struct frame_head {
 void frame_pack_head(struct buf *out, const struct frame_head *head);
 /* Takes the head off *frame. ERR_TRUNCATED, ERR_CORRUPT (no head), ERR_INVALID (unknown version).
  */
-enum err frame_unpack_head(struct span *frame, struct frame_head *ret_head) MUST_CHECK;
+enum err frame_unpack_head(struct span *frame, struct frame_head *ret_head);
 
 /* The entry that a bucket's first leader appends before all that clients do. Until it is committed
  * an empty disk is as good as this one; from then on the log has begun. */
@@ -207,14 +207,14 @@ void msg_pack(struct buf *out, const struct msg *msg);
 /* Takes the next message off *frame; call until frame->len is 0. ERR_CORRUPT or ERR_TRUNCATED: the
  * frame can't be trusted, drop the rest. An unknown tag is skipped whole and returns ERR_NOTFOUND.
  */
-enum err msg_unpack(struct span *frame, struct msg *ret_msg) MUST_CHECK;
+enum err msg_unpack(struct span *frame, struct msg *ret_msg);
 
 /* Records: rec_pack_x appends one; rec_next_x takes the next off *list (ERR_NOTFOUND at its end);
  * print and random as msg_print and msg_random below. */
 #define MESSAGE(name, tag, from, to)
 #define RECORD(name)                                                                               \
     void rec_pack_##name(struct buf *out, const struct rec_##name *r);                             \
-    enum err rec_next_##name(struct span *list, struct rec_##name *ret_record) MUST_CHECK;         \
+    enum err rec_next_##name(struct span *list, struct rec_##name *ret_record);                    \
     void rec_print_##name(struct buf *out, const struct rec_##name *r);                            \
     void rec_random_##name(struct rec_##name *ret_record, uint64_t (*next)(void *),                \
                            void *next_ctx, struct span bytes);

@@ -23,4 +23,4 @@ void pair_head(uint8_t head[static PAIR_HEAD_BYTES], uint64_t len);
  * whole; what was taken counts. ERR_MAXSIZE: longer than len_max. ERR_CORRUPT: the other side isn't
  * a pair0 socket. */
 enum err pair_next(struct pair_reader *reader, struct span *input, uint64_t len_max,
-                   struct span *ret_message) MUST_CHECK;
+                   struct span *ret_message);

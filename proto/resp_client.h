@@ -33,7 +33,7 @@ int resp_client_open(struct resp_client *client, const char *address);
 int resp_client_open_within(struct resp_client *client, const char *address, unsigned timeout_ms);
 /* Each step may take timeout_ms. *why says what went wrong. ERR_DOWN: it may work later. */
 enum err resp_client_reach(struct resp_client *client, const struct resp_server *server,
-                           unsigned timeout_ms, struct buf *why) MUST_CHECK;
+                           unsigned timeout_ms, struct buf *why);
 void resp_client_close(struct resp_client *client);
 /* Reading and writing fail after so long without a byte; 0: never. */
 void resp_client_limit(struct resp_client *client, unsigned timeout_ms);
@@ -50,4 +50,4 @@ bool resp_client_has_reply(struct resp_client *client);
 bool resp_client_wait(struct resp_client *client, int timeout_ms);
 /* Waits for the next reply, which is valid until the next call. ERR_DOWN: the connection has ended,
  * or the time is over; ERR_PROTOCOL: what came is no reply. */
-enum err resp_client_read(struct resp_client *client, struct span *ret_reply) MUST_CHECK;
+enum err resp_client_read(struct resp_client *client, struct span *ret_reply);

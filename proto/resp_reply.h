@@ -14,7 +14,7 @@ struct resp_item {
 #define RESP_ITEM_NULL '_'
 
 /* Takes the next item off *input. ERR_AGAIN: it isn't there in full yet; ERR_PROTOCOL. */
-enum err resp_item_next(struct span *input, struct resp_item *ret_item) MUST_CHECK;
+enum err resp_item_next(struct span *input, struct resp_item *ret_item);
 /* What digits say; 0 for any other text. */
 uint64_t resp_text_number(struct span text);
 
@@ -24,4 +24,4 @@ struct resp_end {
     uint64_t missing; /* items that are still to come */
 };
 /* input: from the reply's begin on. ERR_OK: end->at is where the reply ends. */
-enum err resp_end_find(struct resp_end *end, struct span input) MUST_CHECK;
+enum err resp_end_find(struct resp_end *end, struct span input);

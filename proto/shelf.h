@@ -49,8 +49,8 @@ size_t shelf_len(uint64_t budget, uint32_t partitions);
 size_t shelf_head_len(uint32_t partitions);
 /* `memory` is page-aligned, and holds zeros or what an earlier process has left. Returns false
  * unless `len` is a length that shelf_len returns. */
-bool shelf_open(struct shelf *shelf, void *memory, size_t len, uint32_t bucket_count,
-                uint32_t partition_count) MUST_CHECK;
+[[nodiscard]] bool shelf_open(struct shelf *shelf, void *memory, size_t len, uint32_t bucket_count,
+                              uint32_t partition_count);
 void shelf_release(struct shelf *shelf);
 
 /* --- the writer --- */

@@ -7,6 +7,7 @@
 
 /* Maps `fd`, and closes it. Returns false if it can't be mapped, or if its size doesn't fit a shelf
  * of this configuration. */
-bool shelf_map(struct shelf *shelf, int fd, bool writable, const struct config *config) MUST_CHECK;
+[[nodiscard]] bool shelf_map(struct shelf *shelf, int fd, bool writable,
+                             const struct config *config);
 /* Returns up to 1 MiB of the writer's unused memory to the system. False if there was none. */
 bool shelf_return_memory(struct shelf *shelf);

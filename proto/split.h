@@ -69,7 +69,7 @@ static inline uint32_t split_slot(const struct msg_split_plan *plan, uint32_t ch
 
 /* Reads one packed split_plan, whose strings then point into `packed`. Returns false if the plan is
  * malformed or contradicts itself. */
-bool split_plan_read(struct span packed, struct msg_split_plan *ret_plan) MUST_CHECK;
+[[nodiscard]] bool split_plan_read(struct span packed, struct msg_split_plan *ret_plan);
 /* The checks of split_plan_read. Only a switched plan may lack its nodes. */
 bool split_plan_is_valid(const struct msg_split_plan *plan);
 /* The nodes of a child, its divider first. */

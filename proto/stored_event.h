@@ -131,7 +131,7 @@ static inline void rec_pack_stored_event(struct buf *out, const struct rec_store
 }
 
 /* Takes the next one off *list. ERR_NOTFOUND: it is empty; ERR_TRUNCATED. */
-static inline MUST_CHECK enum err rec_next_stored_event(struct span *list,
+static inline enum err rec_next_stored_event(struct span *list,
                                                         struct rec_stored_event *ret_event)
 {
     struct stored_event_head head;

@@ -16,7 +16,7 @@ struct stream;
 /* path: absolute, at most IPC_PATH_LEN_MAX bytes; only the owner may connect. ERR_IO: *ret_why says
  * why, in words. */
 enum err stream_listen(const char *path, struct stream_listener **ret_listener,
-                       const char **ret_why) MUST_CHECK;
+                       const char **ret_why);
 /* Readable: stream_accept has something to take. */
 int stream_listener_fd(const struct stream_listener *listener);
 /* NULL: nobody is there any more. */
@@ -25,7 +25,7 @@ struct stream *stream_accept(struct stream_listener *listener);
 void stream_listener_close(struct stream_listener *listener);
 
 /* ERR_DOWN: nobody listens there; ERR_IO: anything else. *ret_why as above. */
-enum err stream_dial(const char *path, struct stream **ret_stream, const char **ret_why) MUST_CHECK;
+enum err stream_dial(const char *path, struct stream **ret_stream, const char **ret_why);
 int stream_fd(const struct stream *stream);
 /* How many bytes were taken or sent; -EAGAIN: none, now. Reading, 0: the other side's end, after
  * all that it sent. Writing, 0: the other side is gone, but what it sent may still be read. */

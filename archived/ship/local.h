@@ -54,4 +54,4 @@ void local_look(struct local_log *log, uint64_t after, uint64_t last, struct pla
 /* Returns the last entry of the last rewritten segment, or 0 if there is none. */
 uint64_t local_rewritten_idx(const struct local_log *log);
 /* Reads the entries of a step into the writer. The errors are those of history.h. */
-enum err local_read(struct local_log *log, struct local_reading *reading) MUST_CHECK;
+enum err local_read(struct local_log *log, struct local_reading *reading);

@@ -280,9 +280,8 @@ static enum err list(struct storage *storage, const char *folder, storage_each_f
     return err;
 }
 
-static enum err ask_versioning(struct storage *storage, enum archive_wait *ret_kept)
+static enum err ask_versioning(struct storage *, enum archive_wait *ret_kept)
 {
-    (void)storage;
     *ret_kept = ARCHIVE_WAIT_NONE;
     return ERR_OK;
 }

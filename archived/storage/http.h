@@ -39,7 +39,7 @@ void http_init(struct http *http, struct storage *storage);
 void http_release(struct http *http);
 /* A reply of any status is ERR_OK. The errors are those of storage.h. */
 enum err http_send(struct http *http, const struct http_request *request,
-                   struct http_reply *ret_reply) MUST_CHECK;
+                   struct http_reply *ret_reply);
 /* Returns a header of the last reply, valid until the next request, or "" if it has none. */
 const char *http_header(const struct http *http, const char *name);
 

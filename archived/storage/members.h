@@ -25,16 +25,15 @@ struct members_folder {
 struct storage_key members_key(uint64_t generation, const struct members_name *name);
 /* Replaces *objects (struct listed_members), and sorts them by ascending rank. It needs no
  * encryption key. */
-enum err members_list(struct storage *storage, uint64_t generation, struct buf *objects) MUST_CHECK;
+enum err members_list(struct storage *storage, uint64_t generation, struct buf *objects);
 /* Lists the folder, and reads all its objects into *folder. */
-enum err members_read(struct storage *storage, uint64_t generation,
-                      struct members_folder *folder) MUST_CHECK;
+enum err members_read(struct storage *storage, uint64_t generation, struct members_folder *folder);
 void members_folder_release(struct members_folder *folder);
 
 /* Merges this archive_members record into the folder, and leaves one object under the current
  * key. */
-enum err members_write(struct storage *storage, struct span record) MUST_CHECK;
+enum err members_write(struct storage *storage, struct span record);
 /* Finds the generation that records this one's members. That is a predecessor until a split has
  * switched, and its new leader has recorded them. */
 enum err members_find_generation(struct storage *storage, uint64_t generation,
-                                 uint64_t *ret_generation) MUST_CHECK;
+                                 uint64_t *ret_generation);

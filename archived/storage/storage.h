@@ -71,36 +71,34 @@ struct storage_key storage_object_key(uint64_t generation, uint32_t bucket,
                                       const struct object_name *name);
 
 /* The functions below count their requests, and retry them if the storage is_patient. */
-enum err storage_put(struct storage *storage, const char *key, struct span bytes) MUST_CHECK;
-enum err storage_get(struct storage *storage, const char *key, uint64_t bytes_max,
-                     struct buf *to) MUST_CHECK;
-enum err storage_remove(struct storage *storage, const char *key) MUST_CHECK;
+enum err storage_put(struct storage *storage, const char *key, struct span bytes);
+enum err storage_get(struct storage *storage, const char *key, uint64_t bytes_max, struct buf *to);
+enum err storage_remove(struct storage *storage, const char *key);
 /* Lists a folder. `each` gets `found` as its ctx, which is emptied before each attempt. */
 enum err storage_list(struct storage *storage, const char *folder, storage_each_fn *each,
-                      struct buf *found) MUST_CHECK;
+                      struct buf *found);
 /* Replaces *listing by the bucket's, sorted. Its times are those of clock_monotonic_ms. */
 enum err storage_read_listing(struct storage *storage, uint64_t generation, uint32_t bucket,
-                              struct listing *listing) MUST_CHECK;
+                              struct listing *listing);
 /* Replaces *page as list_versions fills it. Its times are those of clock_monotonic_ms. */
 enum err storage_read_versions(struct storage *storage, const char *after,
-                               struct version_page *page) MUST_CHECK;
+                               struct version_page *page);
 /* Replaces *buckets by the numbers (uint32_t) of the generation's folders, ascending. */
-enum err storage_read_buckets(struct storage *storage, uint64_t generation,
-                              struct buf *buckets) MUST_CHECK;
+enum err storage_read_buckets(struct storage *storage, uint64_t generation, struct buf *buckets);
 /* *ret_predecessor becomes the generation from which a split has made this one, or GENERATION_NONE.
  */
 enum err storage_read_predecessor(struct storage *storage, uint64_t generation,
-                                  uint64_t *ret_predecessor) MUST_CHECK;
+                                  uint64_t *ret_predecessor);
 /* Makes GENERATION/follows/PREDECESSOR the generation's only marker. GENERATION_NONE leaves none.
  */
 enum err storage_write_predecessor(struct storage *storage, uint64_t generation,
-                                   uint64_t predecessor) MUST_CHECK;
+                                   uint64_t predecessor);
 /* Replaces *generations by those (uint64_t) that have an object or name a predecessor, the oldest
  * first. */
-enum err storage_read_generations(struct storage *storage, struct buf *generations) MUST_CHECK;
+enum err storage_read_generations(struct storage *storage, struct buf *generations);
 /* The same without `own`, which then costs no request. */
 enum err storage_read_other_generations(struct storage *storage, uint64_t own,
-                                        struct buf *generations) MUST_CHECK;
+                                        struct buf *generations);
 
 /* Sets storage->error, and returns `err`. */
 enum err storage_fail(struct storage *storage, enum err err, const char *format, ...)

@@ -37,7 +37,7 @@ bool archive_read_succession(struct archive *archive, struct buf *facts);
 bool archive_list(struct archive *archive);
 /* Replaces one bucket's listing. Any thread may call it for a bucket that no other reads. */
 enum err archive_list_bucket(const struct archive *archive, struct storage *storage,
-                             uint32_t bucket) MUST_CHECK;
+                             uint32_t bucket);
 /* Checks the keys, and learns from an object how many buckets there really are. */
 bool archive_identify(struct archive *archive);
 /* Frees the listings, the tips and the members. The storage stays open. */
@@ -59,10 +59,10 @@ uint64_t archive_bytes(const struct archive *archive);
  * that fails, and *ret_problem then names the object and the reason. */
 enum err archive_fetch(const struct archive *archive, struct storage *storage, uint32_t bucket,
                        const struct object_name *name, struct object_reader *reader,
-                       struct archive_text *ret_problem) MUST_CHECK;
+                       struct archive_text *ret_problem);
 /* Like object_next, but a failure returns ERR_CORRUPT and sets *ret_problem. */
 enum err archive_next(const struct archive *archive, uint32_t bucket, struct object_reader *reader,
-                      struct wal_record *ret_record, struct archive_text *ret_problem) MUST_CHECK;
+                      struct wal_record *ret_record, struct archive_text *ret_problem);
 
 /* Returns URL/GENERATION, for messages. */
 struct archive_text archive_name(const struct archive *archive);

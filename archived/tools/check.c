@@ -203,7 +203,7 @@ static void print_text(const struct checking *checking)
         const struct listing *listing = &archive->listings[i];
         const uint64_t numbers[] = {i, listing_count(listing), listing_gapless_idx(listing),
                                     listing_bytes(listing), archive_bucket_cut(archive, i)};
-        char(*row)[TABLE_CELL_LEN] = table_row(&table);
+        char (*row)[TABLE_CELL_LEN] = table_row(&table);
         for (size_t k = 0; k < sizeof numbers / sizeof *numbers; k++)
             (void)snprintf(row[k], TABLE_CELL_LEN, "%" PRIu64, numbers[k]);
     }

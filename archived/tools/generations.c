@@ -157,7 +157,7 @@ static void print_json(const struct archive *archive, const struct summary *summ
 static void add_row(struct table *table, const struct archive *archive,
                     const struct summary *summary)
 {
-    char(*row)[TABLE_CELL_LEN] = table_row(table);
+    char (*row)[TABLE_CELL_LEN] = table_row(table);
     const bool is_own = archive->generation == archive->task->own_generation;
     const bool is_unfinished = !is_own && succession_is_staged(&summary->facts);
     const char *const notes[] = {

@@ -37,14 +37,12 @@ struct journal {
 
 /* Opens or creates the file. A log's entries up to *ret_valid_idx may be kept. *ret_is_outdated
  * says whether the archive or the options have changed for the entry after that. */
-enum err journal_open(struct journal *journal, uint64_t *ret_valid_idx,
-                      bool *ret_is_outdated) MUST_CHECK;
+enum err journal_open(struct journal *journal, uint64_t *ret_valid_idx, bool *ret_is_outdated);
 void journal_close(struct journal *journal);
 /* Drops the records of the entries after last_idx. The log must already end there, durably. */
-enum err journal_truncate(struct journal *journal, uint64_t last_idx) MUST_CHECK;
+enum err journal_truncate(struct journal *journal, uint64_t last_idx);
 /* Records the source of the entries that follow `after`. Call it before they are written. The
  * listing must have the first of them. */
-enum err journal_add(struct journal *journal, uint64_t after,
-                     struct provenance provenance) MUST_CHECK;
+enum err journal_add(struct journal *journal, uint64_t after, struct provenance provenance);
 /* Returns the maximum of each field over all records. */
 struct provenance journal_provenance(const struct journal *journal);

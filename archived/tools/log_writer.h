@@ -35,16 +35,15 @@ struct log_writer {
 
 /* Keeps the intact entries up to valid_idx that the directory has, and durably removes all others.
  * *ret_was_corrupt says whether a sealed segment was corrupt. Errors are those of the disk. */
-enum err log_writer_open(struct log_writer *writer, uint64_t valid_idx,
-                         bool *ret_was_corrupt) MUST_CHECK;
+enum err log_writer_open(struct log_writer *writer, uint64_t valid_idx, bool *ret_was_corrupt);
 /* Adds the record that `source` has just read, or another copy of it. Returns ERR_CORRUPT if it
  * doesn't follow the last one, and ERR_EXISTS if its chain contradicts an object's name (a fork).
  * Other errors are those of the disk. */
 enum err log_writer_add(struct log_writer *writer, const struct object_reader *source,
-                        const struct wal_record *record) MUST_CHECK;
+                        const struct wal_record *record);
 /* Writes the buffered entries, so that a kill of the process loses none that was added. */
-enum err log_writer_flush(struct log_writer *writer) MUST_CHECK;
+enum err log_writer_flush(struct log_writer *writer);
 /* Seals the last segment. */
-enum err log_writer_finish(struct log_writer *writer) MUST_CHECK;
+enum err log_writer_finish(struct log_writer *writer);
 /* An open segment stays on the disk, for the next run. */
 void log_writer_release(struct log_writer *writer);

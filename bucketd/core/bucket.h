@@ -124,7 +124,7 @@ void bucket_free(struct bucket *bucket);
 
 /* Creates or recovers what is on the disk. Errors: ERR_IO, ERR_CORRUPT (the directory belongs to
  * another bucket, cluster or format; the log names what was expected). */
-enum err bucket_open(struct bucket *bucket) MUST_CHECK;
+enum err bucket_open(struct bucket *bucket);
 
 /* One message from a link. Views in it need to live only for this call. */
 void bucket_on_message(struct bucket *bucket, uint32_t link, const struct msg *msg);

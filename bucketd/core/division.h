@@ -32,4 +32,4 @@ struct division_task {
  * children are unusable, and *ret_segment is the parent's segment at which it has stopped.
  * ERR_CORRUPT: an entry is corrupt or missing. ERR_INVALID: an entry belongs in no single child.
  * The disk may give ERR_FULL or ERR_IO. */
-enum err division_run(const struct division_task *task, uint64_t *ret_segment) MUST_CHECK;
+enum err division_run(const struct division_task *task, uint64_t *ret_segment);

@@ -21,10 +21,8 @@
 static void on_done(struct job *job);
 static void tell(struct env *env, uint32_t link, struct buf *out);
 
-static bool is_any(const struct job *job, const struct job *newer)
+static bool is_any(const struct job *, const struct job *)
 {
-    (void)job;
-    (void)newer;
     return true;
 }
 

@@ -4,7 +4,6 @@
  * each ten-minute pause. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/err.h"

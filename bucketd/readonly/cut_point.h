@@ -33,5 +33,4 @@ struct cut_point {
 bool cut_point_position(const struct wal_entry *entry, uint64_t *ret_position);
 /* Reads from the newest segment back to the one with the cut. Events without a position are below
  * every position. ERR_CORRUPT: an entry on the way is corrupt or missing; ERR_IO. */
-enum err cut_point_find(const struct cut_point_search *search,
-                        struct cut_point *ret_cut) MUST_CHECK;
+enum err cut_point_find(const struct cut_point_search *search, struct cut_point *ret_cut);

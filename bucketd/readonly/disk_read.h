@@ -14,6 +14,6 @@ void disk_read_freeze(struct disk *disk, const char *path, uint64_t size, const 
 void disk_read_close(struct disk *disk);
 /* Closes the disk. Returns false, and prints a message to stderr, if any read has failed. Use it
  * after readers that skip corruption, because they skip I/O errors too. */
-bool disk_read_finish(struct disk *disk) MUST_CHECK;
+[[nodiscard]] bool disk_read_finish(struct disk *disk);
 /* Reads all of a file that one of these disks has opened. The caller releases the bytes. */
-enum err disk_read_whole(struct disk *disk, struct file *file, struct buf *ret_bytes) MUST_CHECK;
+enum err disk_read_whole(struct disk *disk, struct file *file, struct buf *ret_bytes);

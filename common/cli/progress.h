@@ -5,7 +5,6 @@
  * Nothing is printed during the first second, or if stderr isn't a terminal. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define PROGRESS_LINE_LEN 128u

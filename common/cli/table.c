@@ -40,9 +40,8 @@ void table_release(struct table *table)
     buf_release(&table->cells);
 }
 
-char (*table_row(struct table *table))[TABLE_CELL_LEN]
-{
-    char(*row)[TABLE_CELL_LEN] = (void *)buf_extend(&table->cells, table->columns * sizeof *row);
+char (*table_row(struct table *table)) [TABLE_CELL_LEN] {
+    char (*row)[TABLE_CELL_LEN] = (void *)buf_extend(&table->cells, table->columns * sizeof *row);
     for (unsigned i = 0; i < table->columns; i++)
         snprintf(row[i], sizeof row[i], "-");
     buf_append_zeros(&table->texts, table->columns * sizeof(char *));

@@ -1,7 +1,6 @@
 /* Parses and prints times for the command line. In memory, they are milliseconds since 1970. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/bytes.h"

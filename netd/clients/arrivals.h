@@ -11,7 +11,6 @@
  * bound, and then WATCH is refused. A few of them are always allowed. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 

@@ -3,7 +3,6 @@
  * core. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct client;

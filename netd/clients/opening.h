@@ -7,4 +7,4 @@
 /* Call it when the socket is readable. Returns ERR_OK when commands may follow; the connection's
  * `tls` and client->wants_tls are then set. Returns ERR_AGAIN if it needs more input, and
  * ERR_PROTOCOL if the connection must be closed. */
-enum err opening_go_on(struct client *client) MUST_CHECK;
+enum err opening_go_on(struct client *client);

@@ -16,4 +16,4 @@ struct users_file {
  * change. */
 enum err users_file_read(const struct config *config, struct opener *opener,
                          const struct acts *acts, struct stat *status, struct users_file *ret_file,
-                         struct buf *error) MUST_CHECK;
+                         struct buf *error);

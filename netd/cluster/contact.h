@@ -2,7 +2,6 @@
  * change. The module is pure. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/limits.h"

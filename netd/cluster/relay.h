@@ -39,7 +39,7 @@ struct cluster_config {
 };
 
 /* ERR_IO: it can't listen for other nodes; the log says why. */
-enum err cluster_new(const struct cluster_config *config, struct cluster **ret_cluster) MUST_CHECK;
+enum err cluster_new(const struct cluster_config *config, struct cluster **ret_cluster);
 
 /* --- From the local processes, staged ones included; from the router, for other nodes' processes
  * --- */

@@ -205,9 +205,8 @@ static bool is_alive(const struct cluster *cluster, uint32_t node)
 }
 
 /* A success shows as a new step or plan. After a failure, the next tick decides again. */
-static void on_answer(struct call *call, const struct msg *reply)
+static void on_answer(struct call *call, const struct msg *)
 {
-    (void)reply;
     ((struct split_call *)call)->is_running = false;
 }
 

@@ -16,21 +16,18 @@ static uint64_t now_ms(struct netd_env *env)
     return uv_now(((struct netd_env_posix *)env)->loop);
 }
 
-static uint64_t now_ns(struct netd_env *env)
+static uint64_t now_ns(struct netd_env *)
 {
-    (void)env;
     return uv_hrtime();
 }
 
-static uint64_t wall_ns(struct netd_env *env)
+static uint64_t wall_ns(struct netd_env *)
 {
-    (void)env;
     return clock_wall_ns();
 }
 
-static void fill_random(struct netd_env *env, void *to, size_t len)
+static void fill_random(struct netd_env *, void *to, size_t len)
 {
-    (void)env;
     for (size_t got = 0; got < len;) {
         const ssize_t n = getrandom((uint8_t *)to + got, len - got, 0);
         ASSERT(n > 0 || errno == EINTR);
@@ -39,9 +36,8 @@ static void fill_random(struct netd_env *env, void *to, size_t len)
 }
 
 /* The second and third fields of statm count the resident and the shared pages. */
-static uint64_t memory_bytes(struct netd_env *env)
+static uint64_t memory_bytes(struct netd_env *)
 {
-    (void)env;
     char text[64] = {0};
     const int fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
     if (fd < 0)

@@ -166,4 +166,4 @@ void peers_mention_absent(struct peers *peers, uint64_t now_ms);
 /* What it said of its data: the directory's format, and the newest of what it sends. */
 void peers_take_format(struct peer_node *node, uint64_t format, uint64_t sends);
 /* ERR_CORRUPT: records that can't be read, or of no such bucket. */
-enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *gossip) MUST_CHECK;
+enum err peers_take_gossip(struct peer_node *node, const struct msg_gossip *gossip);

@@ -60,4 +60,4 @@ void peer_inbox_clear(struct peer_inbox *inbox);
  * views of the message's or of the inbox's. ERR_CORRUPT: it doesn't follow the last part, or is
  * larger than any item. */
 enum err peer_inbox_put(struct peer_inbox *inbox, const struct msg_item *part, bool *ret_whole,
-                        struct span *ret_bytes) MUST_CHECK;
+                        struct span *ret_bytes);

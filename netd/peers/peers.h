@@ -120,7 +120,7 @@ struct peers_totals {
 /* Listens on network.cluster_address and begins to dial. ERR_IO: it can't listen; the log says why.
  */
 enum err peers_new(struct netd_env *env, const struct peers_config *config,
-                   const struct peers_callbacks *callbacks, struct peers **ret_peers) MUST_CHECK;
+                   const struct peers_callbacks *callbacks, struct peers **ret_peers);
 /* No callback follows. Sockets and memory go as the loop runs on; at the end of a process that
  * isn't worth waiting for. */
 void peers_close(struct peers *peers);

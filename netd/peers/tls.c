@@ -229,11 +229,8 @@ static int buffers_write(BIO *bio, const char *from, size_t len, size_t *ret_wri
     return 1;
 }
 
-static long buffers_control(BIO *bio, int command, long number, void *pointer)
+static long buffers_control(BIO *, int command, long, void *)
 {
-    (void)bio;
-    (void)number;
-    (void)pointer;
     return command == BIO_CTRL_FLUSH;
 }
 

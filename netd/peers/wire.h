@@ -70,7 +70,7 @@ struct peer_wire_stats {
 /* Listens on network.cluster_address. */
 enum err peer_wire_new(struct netd_env *env, const struct config *config, const struct log *log,
                        const struct peer_wire_callbacks *callbacks,
-                       struct peer_wire **ret_wire) MUST_CHECK;
+                       struct peer_wire **ret_wire);
 /* Dials this node from now on: by its name, which is borrowed and may be NULL, and by hints. Called
  * again, the name replaces the one before. */
 void peer_wire_dial(struct peer_wire *wire, uint32_t node, const struct config_peer *name);

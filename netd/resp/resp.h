@@ -78,7 +78,7 @@ void resp_reader_fed(struct resp_reader *reader, size_t len);
  * request is refused with *ret_error but was skipped whole; the connection lives on (an aggregate
  * where a command was expected, or a request that is too large). */
 enum err resp_reader_next(struct resp_reader *reader, const struct resp_arg **ret_args,
-                          uint32_t *ret_count, const char **ret_error) MUST_CHECK;
+                          uint32_t *ret_count, const char **ret_error);
 /* Bytes that are buffered and not yet consumed. */
 size_t resp_reader_buffered(const struct resp_reader *reader);
 /* Memory that requests hold: bytes, and what their arguments cost where they are many. */

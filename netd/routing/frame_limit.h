@@ -6,7 +6,6 @@
  * to give appends a lower latency. The limit that isn't in use gets a short trial each second. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define FRAME_LIMIT_LOW 2U

@@ -6,7 +6,6 @@
  * anyway. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct gather {

@@ -13,7 +13,6 @@
  * long. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* A zeroed struct is the initial state. */

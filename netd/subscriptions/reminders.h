@@ -3,7 +3,6 @@
  * events are stored, so it has a budget, beyond which subscriptions take turns less often. Pure. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 

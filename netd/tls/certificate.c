@@ -318,12 +318,8 @@ static void take_text(BIO *writer, struct buf *text)
 }
 
 /* OpenSSL would ask for a passphrase at the terminal without this callback. */
-static int no_passphrase(char *to, int size, int writes, void *ctx)
+static int no_passphrase(char *, int, int, void *)
 {
-    (void)to;
-    (void)size;
-    (void)writes;
-    (void)ctx;
     return -1;
 }
 

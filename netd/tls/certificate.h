@@ -26,13 +26,13 @@ bool certificate_is_configured(const struct config *config);
 /* `opener` may be NULL. With ERR_CONFIG, *error says what is wrong with which file, without a
  * newline. ERR_AGAIN is the same, but it may work later, even if the files don't change. */
 enum err certificate_read(const struct config *config, struct opener *opener,
-                          struct certificate *ret_certificate, struct buf *error) MUST_CHECK;
+                          struct certificate *ret_certificate, struct buf *error);
 /* The same for the supervisor's copies (common/opener.h). Returns false if there are none. */
 bool certificate_read_copy(const struct config *config, struct opener *opener,
                            struct certificate *ret_certificate);
 void certificate_release(struct certificate *certificate);
 /* Checks at a start that the certificate can be served, if one is configured. */
-enum err certificate_check(const struct config *config, struct buf *error) MUST_CHECK;
+enum err certificate_check(const struct config *config, struct buf *error);
 /* Whether a file was written or replaced since the last check. Call it before reading, so that the
  * next check sees a change during the read. */
 bool certificate_has_changed(const struct config *config, struct certificate_look *look);

@@ -44,7 +44,7 @@ enum tls_state tls_server_get_state(const struct tls_server *server, struct span
 SSL *tls_new(const struct tls_server *server, int fd);
 /* Continues the handshake. ERR_AGAIN: it needs more input. ERR_PROTOCOL: it has failed, and
  * *ret_why says why. */
-enum err tls_shake_hands(SSL *tls, const char **ret_why) MUST_CHECK;
+enum err tls_shake_hands(SSL *tls, const char **ret_why);
 /* Both work like recv and send, and return -1 with EAGAIN, or with EPROTO if the connection is
  * lost. One call reads one record at most. The bytes that tls_write didn't take must come first in
  * its next call; reads may come in between. */

@@ -69,9 +69,8 @@ static void on_admitted(struct pass *pass)
 
 /* A bucket with a corrupt log isn't refused here, because it says so again when it gets its share
  * of the transaction. */
-static void on_probed(struct coordinator_job *job, uint32_t index, const struct msg *reply)
+static void on_probed(struct coordinator_job *job, uint32_t, const struct msg *reply)
 {
-    (void)index;
     if (reply->tag == TAG_close_reply || job_error_of(reply) == ERR_READONLY)
         return;
     job->start->is_refused = true;

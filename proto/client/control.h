@@ -17,7 +17,7 @@ struct control_client;
  * ERR_DOWN: nobody listens. ERR_CONFIG: run_dir is too long. ERR_IO: any other failure. Each of
  * these appends a line to `error`. */
 enum err control_client_dial(const struct config *config, unsigned answer_ms_max,
-                             struct control_client **ret_client, struct buf *error) MUST_CHECK;
+                             struct control_client **ret_client, struct buf *error);
 /* Replaces the connection by a new one, since a node closes it when it reloads. After an error
  * the old one stays. Only ERR_DOWN means that nobody listens. */
 enum err control_client_redial(struct control_client *client);

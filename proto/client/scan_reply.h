@@ -13,11 +13,10 @@ struct scan_reply {
 };
 
 /* Converts any command's error reply: to ERR_DENIED for NOPERM, and otherwise to ERR_INVALID. */
-enum err scan_reply_refusal(struct span reply, struct buf *why) MUST_CHECK;
+enum err scan_reply_refusal(struct span reply, struct buf *why);
 /* Parses up to the first event. An error reply is passed to scan_reply_refusal, and a malformed
  * reply yields ERR_PROTOCOL. */
-enum err scan_reply_begin(struct span reply, struct scan_reply *ret_scan,
-                          struct buf *why) MUST_CHECK;
+enum err scan_reply_begin(struct span reply, struct scan_reply *ret_scan, struct buf *why);
 /* Takes the next event. Returns ERR_PROTOCOL if none is left, or it doesn't have `count` values. */
 enum err scan_reply_next(struct scan_reply *scan, struct span ret_values[], unsigned count,
-                         struct buf *why) MUST_CHECK;
+                         struct buf *why);

@@ -21,8 +21,8 @@ bool adopt_read_end(const char *dir, const struct wal_config *config, uint64_t s
                     struct log_end *ret_end);
 /* The bootstrap id of that log (bucketd/core/raft/birth.c), or 0 if that part is corrupt. Returns
  * false after an I/O error. */
-bool adopt_read_birth(const char *dir, const struct wal_config *config,
-                      uint64_t *ret_birth) MUST_CHECK;
+[[nodiscard]] bool adopt_read_birth(const char *dir, const struct wal_config *config,
+                      uint64_t *ret_birth);
 /* Says the last sequence of each partition in `sequences`. *ret_read_only: the last segment is
  * corrupt, so that no new one can begin. False: a message went to stderr. */
 bool adopt_log(const struct adoption *adoption, const struct log *log, struct buf *sequences,

@@ -53,10 +53,10 @@ struct lost_events {
 
 /* Fills *lost from sources 1 and 2. Returns ERR_INVALID if the log's remains contradict each other,
  * or ERR_IO. The caller calls lost_events_release either way. */
-enum err lost_events_find(struct lost_events *lost, const struct remnants *remnants) MUST_CHECK;
+enum err lost_events_find(struct lost_events *lost, const struct remnants *remnants);
 void lost_events_release(struct lost_events *lost);
 /* Adds source 3, and returns the same errors. */
-enum err lost_names_deduce(struct lost_events *lost) MUST_CHECK;
+enum err lost_names_deduce(struct lost_events *lost);
 
 struct stream_record;
 /* Calls `each` for every stream's record in the sorted runs that belong to this log, with the run's

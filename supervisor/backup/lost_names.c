@@ -134,9 +134,8 @@ static enum err pass_event(struct naming *naming, const struct event_view *event
 }
 
 /* A sorted run also knows the streams that have ended within a gap. */
-static void on_stream_record(void *ctx, const struct stream_record *stream, uint64_t segment)
+static void on_stream_record(void *ctx, const struct stream_record *stream, uint64_t)
 {
-    (void)segment;
     (void)name_skipped(ctx, &(struct evidence){stream->partition, stream->name,
                                                stream->partition_key, stream->next, UINT64_MAX});
 }

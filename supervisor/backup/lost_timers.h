@@ -16,11 +16,11 @@ struct lost_timers {
 /* Loads the loss's snapshot, if it has one, from the bucket's directory in the backup. The errors
  * are those of groups_file_read. The caller calls lost_timers_release either way. */
 enum err lost_timers_init(struct lost_timers *timers, const struct loss *loss, struct disk *backup,
-                          const struct wal_config *config) MUST_CHECK;
+                          const struct wal_config *config);
 void lost_timers_release(struct lost_timers *timers);
 /* Takes each entry of the rescued log, in their order. */
 void lost_timers_on_entry(struct lost_timers *timers, const struct wal_entry *entry);
 /* Appends the events that correct the timers, and lists in `warnings` each timer that has changed
  * or is in doubt. The errors are those of refill_log.h. */
 enum err lost_timers_correct(struct lost_timers *timers, struct refill_log *log,
-                             struct buf *warnings) MUST_CHECK;
+                             struct buf *warnings);

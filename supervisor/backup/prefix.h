@@ -36,4 +36,4 @@ static inline struct log_end log_end_of(const struct wal_state *state)
 
 /* ERR_NOTFOUND: there is no such segment. ERR_CORRUPT: it doesn't have that entry, or nothing tells
  * how it begins. After an error `to` is as it was. */
-enum err prefix_write(const struct prefix *prefix, struct log_end *ret_end) MUST_CHECK;
+enum err prefix_write(const struct prefix *prefix, struct log_end *ret_end);

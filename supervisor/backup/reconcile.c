@@ -213,9 +213,8 @@ static void list_archived_erasures(struct survey *survey, const char *hex)
     buf_release(&records);
 }
 
-static enum err on_dropped_entry(void *ctx, const struct wal_entry *entry, bool follows_gap)
+static enum err on_dropped_entry(void *ctx, const struct wal_entry *entry, bool)
 {
-    (void)follows_gap;
     if (entry->head->kind == ENTRY_TX) /* A deletion is alone in its transaction. */
         on_dropped_event(ctx, entry->segment, entry->bytes);
     return ERR_OK;

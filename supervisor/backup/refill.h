@@ -34,4 +34,4 @@ struct refill_result {
  * lost others. Returns ERR_INVALID if the remnants contradict each other, ERR_FULL or ERR_IO. The
  * memory is that of `sierradb verify`. */
 enum err refill_write(const struct lost_events *lost, struct disk *to, struct loss *loss,
-                      struct buf *broken, struct refill_result *ret_result) MUST_CHECK;
+                      struct buf *broken, struct refill_result *ret_result);

@@ -33,7 +33,7 @@ void refill_log_init(struct refill_log *log, struct disk *disk, const struct wal
 void refill_log_release(struct refill_log *log);
 /* Continues the log that the disk has, after so many sealed segments. The caller brings `streams`
  * and `groups` up to there. */
-enum err refill_log_resume(struct refill_log *log, uint64_t segments) MUST_CHECK;
+enum err refill_log_resume(struct refill_log *log, uint64_t segments);
 
 static inline const struct wal_state *refill_log_state(const struct refill_log *log)
 {
@@ -49,18 +49,17 @@ static inline struct verify_stream *refill_log_stream(struct refill_log *log, ui
 }
 
 /* Ends the open segment, if there is one. The next one will say that it began at this time. */
-enum err refill_log_seal(struct refill_log *log, uint64_t begun_ms) MUST_CHECK;
+enum err refill_log_seal(struct refill_log *log, uint64_t begun_ms);
 /* Adds an entry of the old log. */
-enum err refill_log_add_entry(struct refill_log *log, const struct wal_entry *entry) MUST_CHECK;
+enum err refill_log_add_entry(struct refill_log *log, const struct wal_entry *entry);
 /* Adds a new entry without events, in the log's last term. */
-enum err refill_log_add_short(struct refill_log *log, enum entry_kind kind,
-                              struct span body) MUST_CHECK;
+enum err refill_log_add_short(struct refill_log *log, enum entry_kind kind, struct span body);
 /* Adds changes of groups unfiltered, in as many entries as they need. */
-enum err refill_log_add_changes(struct refill_log *log, struct span changes) MUST_CHECK;
+enum err refill_log_add_changes(struct refill_log *log, struct span changes);
 /* Adds the entries that every log begins with, as far as this one lacks them. */
-enum err refill_log_begin(struct refill_log *log) MUST_CHECK;
+enum err refill_log_begin(struct refill_log *log);
 /* Ends the open prepares: all, or those that compaction has emptied, which proves them settled. */
-enum err refill_log_settle(struct refill_log *log, bool only_emptied) MUST_CHECK;
+enum err refill_log_settle(struct refill_log *log, bool only_emptied);
 /* Returns a position up to which no transaction has further events to come in this log. */
 uint64_t refill_log_settled_position(const struct refill_log *log);
 /* Returns the lowest position that the next event may have, or 0 in a log without positions. */
@@ -70,9 +69,9 @@ void refill_log_limit_erasure(struct deletion *deletion, uint64_t next);
 
 /* The next two functions add a transaction: each of its events, and then its end. The event is
  * modified. */
-enum err refill_log_add_event(struct refill_log *log, struct event_read *event) MUST_CHECK;
-enum err refill_log_end_transaction(struct refill_log *log) MUST_CHECK;
+enum err refill_log_add_event(struct refill_log *log, struct event_read *event);
+enum err refill_log_end_transaction(struct refill_log *log);
 /* Adds a single event under a new id. */
-enum err refill_log_add_new(struct refill_log *log, struct event_read *event) MUST_CHECK;
+enum err refill_log_add_new(struct refill_log *log, struct event_read *event);
 /* Does the same with the next sequence, version and position, and the present time. */
-enum err refill_log_append(struct refill_log *log, struct event_read *event) MUST_CHECK;
+enum err refill_log_append(struct refill_log *log, struct event_read *event);

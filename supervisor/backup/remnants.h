@@ -27,8 +27,7 @@ struct remnants_visitor {
 };
 
 /* The errors are those of the callbacks, and ERR_IO. */
-enum err remnants_walk(const struct remnants *remnants,
-                       const struct remnants_visitor *visitor) MUST_CHECK;
+enum err remnants_walk(const struct remnants *remnants, const struct remnants_visitor *visitor);
 
 /* Takes the next event off the records of a transaction. Returns false at their end. */
 static inline bool remnants_next_event(struct span *records, struct event_read *ret_event)

@@ -22,5 +22,5 @@ struct schedule_count {
 
 /* Adds the timers of the log in this directory to *count. A corrupt log adds none, and its node
  * will report that. Returns false after an I/O error, with a message on stderr. */
-bool schedules_count(const char *dir, const struct wal_config *config, uint64_t segments,
-                     struct schedule_count *count) MUST_CHECK;
+[[nodiscard]] bool schedules_count(const char *dir, const struct wal_config *config,
+                                   uint64_t segments, struct schedule_count *count);

@@ -22,7 +22,7 @@ struct segment_ends {
 };
 
 /* Returns as tree_find does. */
-enum err store_find(const struct store *store, const char *name) MUST_CHECK;
+enum err store_find(const struct store *store, const char *name);
 /* Returns the file's size without the zeros at its end, or 0 if there is no such file. */
 uint64_t store_data_bytes(const struct store *store, const char *name);
 /* Prints no message if it fails. */

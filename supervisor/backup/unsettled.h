@@ -35,7 +35,7 @@ void unsettled_read(struct unsettled *unsettled, const struct unsettled_log *log
                     uint64_t last_idx);
 /* Looks for those commit records that belong in `deciding`, a log that was cut at last_idx. */
 enum err unsettled_decide(struct unsettled *unsettled, const struct unsettled_log *deciding,
-                          uint64_t last_idx) MUST_CHECK;
+                          uint64_t last_idx);
 
 struct unsettled_written {
     uint64_t events;
@@ -44,5 +44,5 @@ struct unsettled_written {
 /* Adds a sealed segment to the log that was cut. It has the missing events of the transactions
  * whose commit record was found, at their old positions, and an ENTRY_SETTLED for each prepare. */
 enum err unsettled_write(const struct unsettled *unsettled, const struct unsettled_log *log,
-                         struct unsettled_written *ret_written) MUST_CHECK;
+                         struct unsettled_written *ret_written);
 void unsettled_release(struct unsettled *unsettled);

@@ -96,7 +96,7 @@ static void print_table(struct span section, struct search *search)
     struct buf text = {0};
     table_init(&table, titles, COLUMNS, 1U << KEY | 1U << NAME);
     while (group_list_next(&section, &line)) {
-        char(*row)[TABLE_CELL_LEN] = table_row(&table);
+        char (*row)[TABLE_CELL_LEN] = table_row(&table);
         for (unsigned column = CONSUMERS; column < OLDEST; column++)
             snprintf(row[column], TABLE_CELL_LEN, "%lu%s", group_line_number(line, fields[column]),
                      column == PENDING && group_line_number(line, "full") != 0 ? " (full)" : "");

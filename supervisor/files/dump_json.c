@@ -122,9 +122,8 @@ static void on_put(struct dump_line *line, const char *key, struct dump_value va
         line->list = json_object_get(line->object, key);
 }
 
-static void on_end(struct dump_line *line, const char *layout, struct dump_line *parent)
+static void on_end(struct dump_line *line, const char *, struct dump_line *parent)
 {
-    (void)layout;
     if (parent != NULL)
         json_array_append_new(parent->list, line->object);
     else
@@ -262,9 +261,8 @@ static json_t *json_of_index_field(const struct index_field *field)
     return NULL;
 }
 
-static void on_index_line(void *ctx, const struct index_line *from)
+static void on_index_line(void *, const struct index_line *from)
 {
-    (void)ctx;
     json_t *line = begin(from->word != NULL ? from->word : from->fields[0].key);
     if (from->name != NULL)
         put_bytes(line, "name", *from->name);

@@ -9,7 +9,7 @@
 /* Takes the directory's lock, and installs DIR/.restored. The next call finishes an interrupted
  * one. Returns ERR_OK also if there is nothing to install, or if the node has events, in which case
  * the restored data is removed with a warning. */
-enum err restored_take(const struct config *config, struct buf *error) MUST_CHECK;
+enum err restored_take(const struct config *config, struct buf *error);
 /* Prepares DIR/.incoming for `archive restore`, which resumes what it finds there. A store that was
  * finished but not handed over loses its meta.json, and so counts as unfinished. Returns false if
  * another restore is running.

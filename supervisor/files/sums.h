@@ -15,7 +15,7 @@ bool sums_find(struct span sums, const char *name, char ret_sum[static SUM_TEXT_
 /* The next line, taken from *sums; false: there is none. */
 bool sums_next(struct span *sums, struct span *ret_sum, struct span *ret_name);
 /* ERR_NOTFOUND: there is no such file in dir. The caller releases *ret_sums. */
-enum err sums_read(const char *dir, struct buf *ret_sums) MUST_CHECK;
+enum err sums_read(const char *dir, struct buf *ret_sums);
 /* The last by name of the directories in this one that have a SHA256SUMS: the newest backup. False:
  * there is none. */
 bool sums_find_dir(const char *dir, char ret_name[static 256]);

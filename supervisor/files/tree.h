@@ -18,7 +18,7 @@ void pace_keep(struct pace *pace, uint64_t bytes);
 
 /* Without a message. ERR_NOTFOUND: it is certainly missing. ERR_IO: errno says why that is unknown.
  */
-enum err tree_find(const char *path) MUST_CHECK;
+enum err tree_find(const char *path);
 /* Makes the directory with its parents. */
 bool tree_make(const char *path);
 /* `to` doesn't exist yet. The disk begins to write at once, so that never much is left for the sync

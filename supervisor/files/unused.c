@@ -139,15 +139,13 @@ static bool is_unused(const struct meta *meta, uint32_t bucket, on_record_fn *on
     return err == ERR_OK && !used && !result.sealed && result.problems == 0;
 }
 
-static void find_event(void *ctx, uint64_t offset, const struct wal_record *record)
+static void find_event(void *ctx, uint64_t, const struct wal_record *record)
 {
-    (void)offset;
     *(bool *)ctx |= record->kind == ENTRY_TX;
 }
 
-static void find_data(void *ctx, uint64_t offset, const struct wal_record *record)
+static void find_data(void *ctx, uint64_t, const struct wal_record *record)
 {
-    (void)offset;
     *(bool *)ctx |= entry_traits(record->kind).is_data || record->kind == ENTRY_PREPARE;
 }
 

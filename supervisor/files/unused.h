@@ -8,10 +8,10 @@
 /* Checks whether a start with these settings clears the directory, and changes nothing. Returns
  * ERR_OK if it does, and ERR_NOTFOUND if not. ERR_CONFIG: the settings are a cluster's, but a
  * single node's log has data or can't be read; *error says what the operator can do. */
-enum err unused_check(const struct config *config, struct buf *error) MUST_CHECK;
+enum err unused_check(const struct config *config, struct buf *error);
 /* Removes the logs and meta.json of a directory that the caller has locked. Returns ERR_EXISTS
  * instead if an event was ever stored in them. */
-enum err unused_clear_eventless(const char *dir, struct buf *error) MUST_CHECK;
+enum err unused_clear_eventless(const char *dir, struct buf *error);
 /* Locks and clears the directory, if unused_check allows that. The next call finishes an
  * interrupted one. Returns ERR_OK also if there is nothing to clear. */
-enum err unused_clear(const struct config *config, struct buf *error) MUST_CHECK;
+enum err unused_clear(const struct config *config, struct buf *error);

@@ -50,5 +50,5 @@ struct verify_bucket {
 
 /* Reads everything in the bucket's directory. Corruption is counted as problems; the only error is
  * ERR_IO. */
-enum err verify_bucket(struct verify_bucket *bucket) MUST_CHECK;
+enum err verify_bucket(struct verify_bucket *bucket);
 void verify_bucket_release(struct verify_bucket *bucket);

@@ -79,10 +79,8 @@ bool verify_summary_knows(struct index_summary *summary, const struct format_sal
            index_summary_find_stream(summary, event->partition, event->stream) == ERR_OK;
 }
 
-static void ignore_line(void *ctx, const struct index_line *line)
+static void ignore_line(void *, const struct index_line *)
 {
-    (void)ctx;
-    (void)line;
 }
 
 enum err verify_summary_pages(struct disk *disk, uint64_t first, uint64_t disk_id)

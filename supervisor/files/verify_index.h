@@ -14,4 +14,4 @@ bool verify_summary_knows(struct index_summary *summary, const struct format_sal
                           const struct event_view *event);
 /* Checks every page of the summary that begins at the segment `first`. Fails with ERR_NOTFOUND,
  * ERR_CORRUPT or ERR_IO. */
-enum err verify_summary_pages(struct disk *disk, uint64_t first, uint64_t disk_id) MUST_CHECK;
+enum err verify_summary_pages(struct disk *disk, uint64_t first, uint64_t disk_id);

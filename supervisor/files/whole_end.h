@@ -14,7 +14,7 @@ struct whole_end {
  * again after a second, and reports corruption only if it is still torn at the same offset. The
  * errors are those of wal_pass_open and wal_pass_run. */
 enum err whole_end_find(struct disk *disk, const struct wal_config *config, uint64_t segment,
-                        struct whole_end *ret) MUST_CHECK;
+                        struct whole_end *ret);
 /* Scans only once, so `damaged` stays false. */
 enum err whole_end_look(struct disk *disk, const struct wal_config *config, uint64_t segment,
-                        struct whole_end *ret) MUST_CHECK;
+                        struct whole_end *ret);

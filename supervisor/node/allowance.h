@@ -11,8 +11,7 @@
 #define SUPERVISOR_OWN_FILES 48U
 
 /* Returns ERR_CONFIG if some process couldn't work with this limit of open files. */
-enum err allowance_check_files(const struct config *config, uint64_t open_files,
-                               struct buf *error) MUST_CHECK;
+enum err allowance_check_files(const struct config *config, uint64_t open_files, struct buf *error);
 /* Raises threads.read for a store of few buckets. Call it once bucket.count is final. */
 void allowance_fit_threads(struct config *config, uint64_t open_files);
 /* Scales the caches whose sizes aren't configured to the machine's memory, and warns if the caches

@@ -20,7 +20,7 @@ struct datadir;
 /* Takes the locks before it changes anything else. ERR_LOCKED: another node runs here (error
  * names its pid); ERR_CONFIG, ERR_IO: *error says what is wrong. */
 enum err datadir_open(const struct config *config, struct datadir **ret_datadir,
-                      struct buf *error) MUST_CHECK;
+                      struct buf *error);
 /* Gives the locks back. */
 void datadir_close(struct datadir *datadir);
 /* Tells whether the path still leads to the directory with the node's lock. */
@@ -30,14 +30,14 @@ bool datadir_is_at(const struct datadir *datadir, const char *dir);
 uint64_t datadir_next_number(struct datadir *datadir);
 
 /* Whether a start would take the file that the numbers are kept in. Changes nothing. */
-enum err datadir_check_numbers(const char *dir, struct buf *error) MUST_CHECK;
+enum err datadir_check_numbers(const char *dir, struct buf *error);
 
 /* ERR_CONFIG: run_dir is too long for the paths of this configuration's sockets. */
-enum err datadir_check_run_dir(const struct config *config, struct buf *error) MUST_CHECK;
+enum err datadir_check_run_dir(const struct config *config, struct buf *error);
 /* Creates a directory durably, with its parents. The path is absolute. */
-enum err datadir_make(const char *path, struct buf *error) MUST_CHECK;
+enum err datadir_make(const char *path, struct buf *error);
 /* Removes a file, or a directory with all that is in it. It may be missing. */
-enum err datadir_remove(const char *path, struct buf *error) MUST_CHECK;
+enum err datadir_remove(const char *path, struct buf *error);
 
 /* Removes the sockets whose names begin with `prefix`, where it is sure that nobody listens on
  * them. */

@@ -23,8 +23,8 @@ struct helper *helper_open(uv_loop_t *loop, enum helper_kind kind, const struct 
                            const struct log *log);
 /* Starts an archived that is closed and has exited. It gets the packed message `attached` after its
  * configuration. Returns false, and leaves it closed, if descriptors or memory are short. */
-bool helper_begin(struct helper *helper, const struct config *config,
-                  struct span attached) MUST_CHECK;
+[[nodiscard]] bool helper_begin(struct helper *helper, const struct config *config,
+                                struct span attached);
 /* Signals archived to report at once. If it has only just started, it misses the signal, but
  * reports anyway. */
 void helper_wake(struct helper *helper);

@@ -252,7 +252,7 @@ static inline struct span archive_next_error(const struct node *node)
 /* --- empty_node.c --- */
 /* Takes the first decision for an empty directory, and sets node->meta and node->joins. It may
  * run the event loop for a roll call, so call it before anything else is started. */
-enum err empty_node_open(struct node *node, struct buf *error) MUST_CHECK;
+enum err empty_node_open(struct node *node, struct buf *error);
 /* Decides what becomes of an unborn node. True: the node's processes may start, with their buckets
  * unless it is still unborn. */
 bool empty_node_turn(struct node *node, uint64_t now_ms);
@@ -336,7 +336,7 @@ unsigned grow_find_buckets(struct node *node, uint32_t *ret_buckets);
 /* For a cluster without a list: logs what this node holds, and warns if buckets are few. */
 void grow_log_placement(const struct node *node);
 /* `cluster add` on a node that began alone: secret, list and port. *error says why it can't. */
-enum err grow_open(struct node *node, struct buf *error) MUST_CHECK;
+enum err grow_open(struct node *node, struct buf *error);
 /* What netd says: nodes, hold. */
 void grow_on_message(struct node *node, const struct msg *msg);
 /* The process of a bucket has ended, and its copy is gone. */

@@ -75,9 +75,8 @@ void launch_release(struct launch *launch)
     free((void *)launch->argv);
 }
 
-static void ignore_signal(int number)
+static void ignore_signal(int)
 {
-    (void)number;
 }
 
 /* The handler is for a start that unblocks its signals early. SIG_IGN would drop a pending one. */

@@ -58,6 +58,6 @@ bool launch_check(const struct launch *launch, const struct config *config, bool
 bool launch_check_dirs(const char *dir, const char *run_dir, struct buf *why);
 /* Whether a node with these settings runs that program. */
 bool launch_needs_program(const struct config *config, enum program_kind kind);
-enum err launch_find_program(enum program_kind kind, struct program *ret_program) MUST_CHECK;
+enum err launch_find_program(enum program_kind kind, struct program *ret_program);
 /* Returns "netd" and its like. The program's file is sierradb-NAME. */
 const char *launch_program_name(enum program_kind kind);

@@ -34,13 +34,13 @@ struct meta *meta_new(const struct config *config);
  * directory is empty. ERR_CONFIG: the two contradict each other; *error names both. ERR_CORRUPT:
  * the file can't be read, or is missing where there is data. */
 enum err meta_open_existing(struct config *config, struct meta **ret_meta,
-                            struct buf *error) MUST_CHECK;
+                            struct buf *error);
 /* Creates the file of a node that the cluster has taken in. meta_open_existing follows. */
 enum err meta_create_joined(const struct config *config, uint64_t directory,
-                            const struct msg_join_reply *reply, struct buf *error) MUST_CHECK;
+                            const struct msg_join_reply *reply, struct buf *error);
 /* Reads and checks the file; `dir` must outlive *ret_meta. ERR_NOTFOUND: there is none. ERR_CONFIG:
  * of another format. ERR_CORRUPT, or ERR_IO for a lack of descriptors: *error says more. */
-enum err meta_read(const char *dir, struct meta **ret_meta, struct buf *error) MUST_CHECK;
+enum err meta_read(const char *dir, struct meta **ret_meta, struct buf *error);
 void meta_close(struct meta *meta);
 
 /* This bucket's log has begun here (log_begun in proto/messages.def): if its directory is empty
@@ -66,7 +66,7 @@ void meta_make_member(struct meta *meta, const struct config *config);
 /* Creates such a file in `dir` for a node that has nothing of this peer's store yet. It gets a
  * list also if the peer has one. */
 enum err meta_create_follower(const struct config *config, const char *dir,
-                              const struct msg_peer_hello *peer, struct buf *error) MUST_CHECK;
+                              const struct msg_peer_hello *peer, struct buf *error);
 /* The file has the mark of first_start.h, and the store was never restored, split or listed. */
 bool meta_is_provisional(const struct meta *meta);
 void meta_set_provisional(struct meta *meta, bool is_provisional);
@@ -74,7 +74,7 @@ void meta_set_provisional(struct meta *meta, bool is_provisional);
 void meta_allow_lower_count(struct meta *meta);
 bool meta_allows_lower_count(const struct meta *meta);
 /* Replaces the whole file durably. */
-enum err meta_save(struct meta *meta, struct buf *error) MUST_CHECK;
+enum err meta_save(struct meta *meta, struct buf *error);
 
 /* --- Splits --- */
 /* The plan has VERDICT_STORE. */
@@ -82,7 +82,7 @@ void meta_set_plan(struct meta *meta, const struct msg_split_plan *plan);
 /* The plan has VERDICT_SWITCH. Writes the file of the store after the switch, which only a new
  * start may act on: `meta` goes on describing the parents. */
 enum err meta_switch(struct meta *meta, const struct msg_split_plan *plan,
-                     struct buf *error) MUST_CHECK;
+                     struct buf *error);
 /* The directories have followed the switch. */
 void meta_end_swap(struct meta *meta);
 /* DIR/next is for the stored plan from now on. */

@@ -15,7 +15,7 @@
 
 /* Sets meta->split and the packed plans from meta->json. A plan of another generation is dropped.
  */
-enum err meta_plan_read(struct meta *meta, const char *path, struct buf *error) MUST_CHECK;
+enum err meta_plan_read(struct meta *meta, const char *path, struct buf *error);
 /* Returns a new JSON object for the key "plan". */
 json_t *meta_plan_json(const struct msg_split_plan *plan);
 /* Copies the plan to meta->split and meta->packed_plan, of which it must not be a view. */

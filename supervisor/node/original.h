@@ -5,6 +5,6 @@
 #include "common/config.h"
 
 /* Returns ERR_CONFIG if the directory has the original's data. *error then says what to do. */
-enum err original_refuse_data(const char *dir, struct buf *error) MUST_CHECK;
+enum err original_refuse_data(const char *dir, struct buf *error);
 /* Prints a warning for each variable, file and directory that only the original would use. */
 void original_warn(const struct config *config);

@@ -28,12 +28,12 @@ struct ports {
  * Sockets are taken from `kept` if it has them. Afterwards `kept` holds at most the console's.
  * ERR_IO: *error names the address and says what is wrong with it. */
 enum err ports_listen(const struct config *config, struct ports *kept, struct ports *ret_ports,
-                      struct buf *error) MUST_CHECK;
+                      struct buf *error);
 /* Only the port for other nodes, which netd opens itself. */
-enum err ports_try_cluster(const struct config *config, struct buf *error) MUST_CHECK;
+enum err ports_try_cluster(const struct config *config, struct buf *error);
 /* Tries the addresses of a reload. `own` has the port numbers of the running node, each between
  * commas, and those may be in use. */
-enum err ports_try_new(const struct config *config, const char *own, struct buf *error) MUST_CHECK;
+enum err ports_try_new(const struct config *config, const char *own, struct buf *error);
 /* The node stops: the port ends with netd. */
 void ports_close(struct ports *ports);
 

@@ -55,7 +55,7 @@ void process_reap_orphans(uv_loop_t *loop);
 
 /* Finds "sierradb-netd" and its like: beside this program, in the build tree, or in libexec. */
 enum err process_find_program(const char *name, const char *build_folder,
-                              struct program *ret_program) MUST_CHECK;
+                              struct program *ret_program);
 /* Runs a program with --version, and waits a few seconds at most. Returns whether it is of this
  * version. If not, `why` gets a line without an end that names it. A child has its usual cleaned
  * environment, and any other program that of this process. */

@@ -22,7 +22,7 @@ struct connection {
 bool connection_open(const struct options *options, struct connection *ret_connection);
 /* For a caller that waits for a node to start: one silent attempt with the connection's options,
  * config and step_ms_max. ERR_DOWN: it may work later; *why says what went wrong, for any error. */
-enum err connection_probe(struct connection *connection, struct buf *why) MUST_CHECK;
+enum err connection_probe(struct connection *connection, struct buf *why);
 /* The connection has ended: makes a new one as soon as the node takes it. False: it didn't for too
  * long; a message went to stderr. */
 bool connection_renew(struct connection *connection);

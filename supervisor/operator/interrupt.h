@@ -3,8 +3,6 @@
  * that signal, which tells a shell to stop its script too. */
 #pragma once
 
-#include <stdbool.h>
-
 /* Blocks those of the signals that aren't ignored, in this thread and those that it starts. */
 void interrupt_defer(void);
 bool interrupt_is_pending(void);

@@ -18,13 +18,13 @@ struct newest {
  * lost. *why explains any other error. */
 enum err newest_find(struct newest *newest, struct resp_client *client,
                      const struct sources *sources, uint64_t wanted, unsigned seconds_max,
-                     struct buf *why) MUST_CHECK;
+                     struct buf *why);
 /* Fetches the events that were found, oldest first, and passes the values of `fields` to take().
  * Events that were deleted meanwhile are skipped. After ERR_DOWN, another call resumes. */
 enum err newest_read(struct newest *newest, struct resp_client *client,
                      const struct sources *sources, const char *const fields[],
                      unsigned fields_count, void (*take)(void *ctx, const struct span values[]),
-                     void *ctx, struct buf *why) MUST_CHECK;
+                     void *ctx, struct buf *why);
 /* Returns the version, sequence or position of the oldest event found. There must be one. */
 uint64_t newest_first(const struct newest *newest);
 void newest_release(struct newest *newest);

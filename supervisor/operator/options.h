@@ -32,6 +32,6 @@ void options_join_tags(const struct options *options, struct buf *out);
 /* Defaults, file, environment and command line, checked. On an error its message goes to stderr.
  * For commands on a node that is there: if nobody says where its data is, it is ./data, or else
  * that of an installed package. */
-enum err options_load_config(const struct options *options, struct config *ret_config) MUST_CHECK;
+enum err options_load_config(const struct options *options, struct config *ret_config);
 /* The same for a node that these options make. */
-enum err options_load_own(const struct options *options, struct config *ret_config) MUST_CHECK;
+enum err options_load_own(const struct options *options, struct config *ret_config);

@@ -2,8 +2,6 @@
  * URL, host:path, - and a ~ that no shell has expanded. */
 #pragma once
 
-#include <stdbool.h>
-
 /* Returns false after a message to stderr. `what` names the option, key or command. A file that
  * exists under such a name may hold somebody's data, and is accepted with a warning. */
 bool paths_check(const char *what, const char *path);

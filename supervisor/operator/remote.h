@@ -12,5 +12,4 @@ bool remote_find_password(const struct options *options, struct config *config);
  * needed and none is set, asks for it at the terminal. *why explains any error. ERR_DOWN: a retry
  * may succeed. A refused login gives ERR_INVALID. */
 enum err remote_log_in(const struct options *options, struct config *config, unsigned step_ms_max,
-                       struct resp_client *client, struct span *ret_hello,
-                       struct buf *why) MUST_CHECK;
+                       struct resp_client *client, struct span *ret_hello, struct buf *why);

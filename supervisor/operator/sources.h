@@ -52,7 +52,7 @@ void sources_release(struct sources *sources);
  * connection is lost. *why explains any other error, such as ERR_DENIED for a missing
  * permission. */
 enum err sources_begin(struct sources *sources, struct resp_client *client, struct start start,
-                       struct buf *why) MUST_CHECK;
+                       struct buf *why);
 /* Returns an event's source, or NULL. `key` is the partition key as events have it. */
 struct source *sources_find(const struct sources *sources, uint64_t partition,
                             const struct uuid *key, struct span stream);

@@ -63,9 +63,8 @@ bool tasks_set_url(struct config *config, const char *text, uint64_t *ret_genera
     return is_set;
 }
 
-static void on_task_exit(void *ctx, const char *how, bool again)
+static void on_task_exit(void *ctx, const char *how, bool)
 {
-    (void)again;
     if (strncmp(how, "exit ", strlen("exit ")) == 0)
         *(int *)ctx = (int)strtol(how + strlen("exit "), NULL, 10);
     else

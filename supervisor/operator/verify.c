@@ -230,7 +230,7 @@ static void print_table(const struct verify *verify)
     table.spare_count = sizeof spare;
     for (size_t i = 0; i < verify->buckets_count; i++) {
         const struct verify_bucket *bucket = &verify->buckets[i];
-        char(*row)[TABLE_CELL_LEN] = table_row(&table);
+        char (*row)[TABLE_CELL_LEN] = table_row(&table);
         fill_row(bucket, row);
         snprintf(row[BUCKET], TABLE_CELL_LEN, "%" PRIu32, bucket->bucket);
         sum.segments += bucket->segments;
@@ -243,7 +243,7 @@ static void print_table(const struct verify *verify)
         sum.running |= bucket->running;
         sum.problems += bucket->problems;
     }
-    char(*last)[TABLE_CELL_LEN] = table_row(&table);
+    char (*last)[TABLE_CELL_LEN] = table_row(&table);
     fill_row(&sum, last);
     snprintf(last[BUCKET], TABLE_CELL_LEN, "all");
     table_print(&table, terminal_columns(STDOUT_FILENO), &out);

@@ -4,7 +4,6 @@
  *
  *   consume PORT KEY GROUP CONSUMERS COUNT SECONDS */
 #include <hiredis/hiredis.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <sys/epoll.h>
 

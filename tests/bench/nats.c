@@ -11,7 +11,6 @@
  * load has seen; if another client was faster, the cycle begins again. */
 #include <errno.h>
 #include <inttypes.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

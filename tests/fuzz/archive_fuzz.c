@@ -80,9 +80,8 @@ static void try_keys(struct span input)
     buf_release(&why);
 }
 
-static void on_item(void *ctx, const struct reply_item *item)
+static void on_item(void *, const struct reply_item *item)
 {
-    (void)ctx;
     ASSERT(strlen(item->key) < sizeof item->key);
 }
 

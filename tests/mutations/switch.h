@@ -5,14 +5,13 @@
 #pragma once
 
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
 static volatile struct {
     bool is_on, is_reached;
-} * mutation_switches;
+} *mutation_switches;
 
 /* Maps the file before main, which may enter a sandbox. */
 __attribute__((constructor)) static void mutation_map_switches(void)

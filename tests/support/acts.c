@@ -8,7 +8,6 @@
 #include <fcntl.h>
 #include <linux/io_uring.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -9,7 +9,6 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
@@ -32,9 +31,8 @@ struct flood {
 
 static volatile sig_atomic_t enough;
 
-static void on_signal(int number)
+static void on_signal(int)
 {
-    (void)number;
     enough = 1;
 }
 

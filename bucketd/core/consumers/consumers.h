@@ -89,8 +89,7 @@ static inline bool groups_may_decide(struct consumers *consumers)
 bool acks_check(struct consumers *consumers, uint32_t link, const struct msg_append_req *req);
 /* Returns the changes that acknowledge what is still pending of a prepare's acks. Fails with
  * ERR_READ if the groups are lost. */
-enum err acks_settle(struct consumers *consumers, struct span list,
-                     struct span *ret_changes) MUST_CHECK;
+enum err acks_settle(struct consumers *consumers, struct span list, struct span *ret_changes);
 
 /* --- tasks.c --- */
 void groups_on_request(struct consumers *consumers, uint32_t link, const struct msg_group_req *req);
@@ -115,7 +114,7 @@ bool group_start_find(struct consumers *consumers, const struct key *key, uint64
 /* --- batch.c --- */
 /* Adds changes to the batch, which group_batch_write puts into the log. Returns ERR_AGAIN if they
  * must wait for room, and ERR_FULL if the disk is full. */
-enum err group_batch_add(struct consumers *consumers, struct span changes) MUST_CHECK;
+enum err group_batch_add(struct consumers *consumers, struct span changes);
 void group_batch_write(struct consumers *consumers);
 
 /* --- metrics.c --- */

@@ -44,4 +44,4 @@ static inline bool task_may_read(const struct group_task *task)
 }
 
 /* Returns ERR_AGAIN if the task has wishes, or waits. With any other result, it is answered. */
-enum err task_decide(struct group_task *task) MUST_CHECK;
+enum err task_decide(struct group_task *task);

@@ -43,16 +43,16 @@ void erased_complete_editions(struct erased *erased, struct disk *disk,
 
 /* The next three are durable when they return. */
 enum err erased_write(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
-                      const struct erased *erased) MUST_CHECK;
+                      const struct erased *erased);
 /* Announces a segment's next edition, so that the file outlasts a pass that is interrupted. */
 enum err erased_announce(struct disk *disk, const struct wal_config *config, uint64_t disk_id,
-                         struct erased_edition change) MUST_CHECK;
-enum err erased_remove(struct disk *disk) MUST_CHECK;
+                         struct erased_edition change);
+enum err erased_remove(struct disk *disk);
 
 /* The empty file segments/erased.any says that the log has had a deletion. It is the only sign of
  * that if the first deletion is lost together with its index. */
 bool erased_any_exists(struct disk *disk);
-enum err erased_any_create(struct disk *disk) MUST_CHECK;
+enum err erased_any_create(struct disk *disk);
 
 /* Returns the slot's number in one of the lists by slot, or 0 beyond the list's end. */
 static inline uint64_t slot_value(const struct buf *list, uint32_t slot)

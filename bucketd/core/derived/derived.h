@@ -34,7 +34,7 @@ struct derived_tx {
  * that entry from the snapshots. */
 void derived_on_begin(struct derived *derived, uint64_t segment, const struct wal_point *before);
 /* Recovery has ended. */
-enum err derived_open(struct derived *derived, const struct wal_recovery *recovery) MUST_CHECK;
+enum err derived_open(struct derived *derived, const struct wal_recovery *recovery);
 
 /* The log has one more entry: found by recovery, or received from the leader. */
 void derived_on_entry(struct derived *derived, const struct wal_entry *entry);

@@ -29,7 +29,7 @@ struct ack_floor {
 };
 
 /* Returns ERR_READ if the state of the groups is lost. */
-enum err ack_floor_begin(struct events *events, struct ack_floor *floor) MUST_CHECK;
+enum err ack_floor_begin(struct events *events, struct ack_floor *floor);
 
 /* Returns true if the stream has a group of its own, which makes it a queue. The caller needn't
  * call ack_floor_begin. */
@@ -41,16 +41,16 @@ bool ack_floor_keeps_schedule(struct events *events, uint32_t partition, struct 
  * errors of query_read. */
 /* Lowers *end to the first version from `first` on that a group needs. */
 enum err ack_floor_limit(struct events *events, const struct ack_floor *floor, uint64_t first,
-                         uint64_t stored, uint64_t *end) MUST_CHECK;
+                         uint64_t stored, uint64_t *end);
 /* Tells whether a group or a schedule needs this version. An event that is pending only in the
  * group `acknowledging`, which may be NULL, isn't needed. */
 enum err ack_floor_keeps_event(struct events *events, const struct ack_floor *floor,
                                uint64_t version, uint64_t stored, const struct group *acknowledging,
-                               bool *ret_is_needed) MUST_CHECK;
+                               bool *ret_is_needed);
 
 /* Leaps ahead in an ordered group's chain, for a walk that wants only these versions of one stream.
  * Raises versions->low to the first version that was stored after *pending, and moves *pending to
  * the chain's first event from there on. *pending becomes NULL if none of the versions can be
  * pending any more. Returns the errors of query_read. */
 enum err ack_floor_leap(struct events *events, const struct chain *chain,
-                        struct bisection *versions, const struct pending **pending) MUST_CHECK;
+                        struct bisection *versions, const struct pending **pending);

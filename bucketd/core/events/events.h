@@ -160,10 +160,10 @@ void stamps_init(struct events *events);
 void stamps_give(struct events *events, uint64_t proposal, struct wal_event *list, uint32_t count);
 /* Answers the request, or returns ERR_AGAIN where the log can't take a bound yet. */
 enum err stamps_close(struct events *events, uint32_t link,
-                      const struct msg_close_req *req) MUST_CHECK;
+                      const struct msg_close_req *req);
 /* Nothing is stored at or below this position any more, by any leader once the log is committed.
  * ERR_AGAIN, ERR_FULL. */
-enum err stamps_promise(struct events *events, uint64_t position) MUST_CHECK;
+enum err stamps_promise(struct events *events, uint64_t position);
 /* Before a flush, if stamps.asked isn't 0. */
 void stamps_renew(struct events *events);
 uint64_t stamps_high(struct events *events);
@@ -183,7 +183,7 @@ bool versions_give(struct events *events, uint32_t link, const struct msg_append
 
 /* Those of a stream, committed or not; 0, too, where it has another partition key. */
 enum err versions_ends(struct events *events, uint32_t partition, const struct uuid *key,
-                       struct span name, struct stream_ends *ret_ends) MUST_CHECK;
+                       struct span name, struct stream_ends *ret_ends);
 
 /* --- trims.c --- */
 /* The i-th event tells where its stream begins: by what was trimmed before, by the asks about it,
@@ -197,7 +197,7 @@ bool trims_check_ask(struct events *events, uint32_t link, const struct msg_appe
 uint64_t trims_erased_below(const struct rec_deletion_ask *ask, uint64_t next);
 /* Raises where the stream begins, as far as the ask goes. Errors as in ack_floor.h. */
 enum err trims_find_first(struct events *events, uint32_t partition, const struct uuid *key,
-                          const struct rec_deletion_ask *ask, struct tx_stream *stream) MUST_CHECK;
+                          const struct rec_deletion_ask *ask, struct tx_stream *stream);
 
 /* --- streams.c --- */
 void streams_on_request(struct events *events, uint32_t link, const struct msg_streams_req *req);

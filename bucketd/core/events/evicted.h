@@ -15,10 +15,10 @@ struct stream_ref {
 
 /* Returns a setting without values if the stream has none. */
 enum err evicted_find_setting(struct events *events, const struct stream_ref *stream,
-                              struct stored_retention *ret_setting) MUST_CHECK;
+                              struct stored_retention *ret_setting);
 /* Returns the id for the stream's next eviction, or ERR_NOTFOUND if all generations are used. */
 enum err evicted_find_free_id(struct events *events, const struct stream_ref *stream,
-                              struct uuid *ret_id) MUST_CHECK;
+                              struct uuid *ret_id);
 /* Completes a table entry that is marked RETENTION_UNLOADED with the evicted setting, or frees the
  * entry if the stream has none. */
-enum err evicted_load(struct events *events, struct retention_timer *retention) MUST_CHECK;
+enum err evicted_load(struct events *events, struct retention_timer *retention);

@@ -35,7 +35,7 @@ struct order {
 };
 
 /* The request is the next one of its sender, or has none. ERR_ORDER. Changes nothing. */
-enum err order_check(const struct order *order, const struct msg_append_req *req) MUST_CHECK;
+enum err order_check(const struct order *order, const struct msg_append_req *req);
 /* The request was accepted. */
 void order_take(struct order *order, const struct msg_append_req *req);
 /* An accepted request failed and will be sent again: those behind it must not overtake it. */

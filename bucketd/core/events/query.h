@@ -66,7 +66,7 @@ void query_scan(struct events *events, uint32_t link, uint64_t req_id, const str
  * sequence of the partition if `stream` is empty. The view is valid until the next call or the next
  * append. The errors are ERR_NOTFOUND, the pager's ERR_AGAIN, and those of a failed read. */
 enum err query_read(struct events *events, uint32_t partition, const struct uuid *key,
-                    struct span stream, uint64_t number, struct event_view *ret_event) MUST_CHECK;
+                    struct span stream, uint64_t number, struct event_view *ret_event);
 /* A binary search among the events that query_read reads. */
 struct bisection {
     uint32_t partition;
@@ -77,8 +77,6 @@ struct bisection {
 /* Both functions narrow the range until `low` is the first event with at least this position or
  * sequence, or the range's end if there is none. After ERR_AGAIN, a second call continues the
  * search. */
-enum err bisect_by_position(struct events *events, struct bisection *range,
-                            uint64_t position) MUST_CHECK;
-enum err bisect_by_sequence(struct events *events, struct bisection *range,
-                            uint64_t sequence) MUST_CHECK;
+enum err bisect_by_position(struct events *events, struct bisection *range, uint64_t position);
+enum err bisect_by_sequence(struct events *events, struct bisection *range, uint64_t sequence);
 void query_release(struct events *events);

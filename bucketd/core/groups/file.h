@@ -23,11 +23,11 @@ static inline struct groups_file_parts groups_file_split(const struct snapshot_h
  * entry, and `timers` comes from timer_table_save. */
 void groups_file_make(const struct groups *groups, struct span timers,
                       const struct format_salt *salt, const struct wal_point *end, struct buf *out);
-enum err groups_file_write(struct disk *disk, uint64_t segment, struct span bytes) MUST_CHECK;
+enum err groups_file_write(struct disk *disk, uint64_t segment, struct span bytes);
 /* Loads the file into `groups` and `timers`, which must be empty, and stay so on an error. *ret_end
  * has no term. Fails with ERR_NOTFOUND, ERR_CORRUPT or ERR_IO. */
 enum err groups_file_read(struct disk *disk, const struct format_salt *salt, struct groups *groups,
-                          struct timer_table *timers, struct wal_point *ret_end) MUST_CHECK;
+                          struct timer_table *timers, struct wal_point *ret_end);
 /* Whether an intact segment has a file that can't be loaded, or that belongs to another end of the
  * segment. A missing file isn't damage. `sierradb verify` asks this. */
 bool groups_file_is_damaged(struct disk *disk, const struct format_salt *salt,

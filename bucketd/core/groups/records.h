@@ -19,6 +19,7 @@ struct bucket_records {
 /* Forgets all records, and frees their memory. */
 void bucket_records_clear(struct bucket_records *records);
 /* Applies a change that has no group. Returns false if it is malformed. */
-bool bucket_records_apply(struct bucket_records *records, const struct change *change) MUST_CHECK;
+[[nodiscard]] bool bucket_records_apply(struct bucket_records *records,
+                                        const struct change *change);
 /* Appends the changes that rebuild the records from nothing. */
 void bucket_records_save(const struct bucket_records *records, struct changes *out);

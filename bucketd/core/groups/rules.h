@@ -142,10 +142,10 @@ void rules_return(struct decision *decision);
  * if an event isn't pending, or if an earlier one of its chain would stay pending. Returns
  * ERR_CROSSSLOT if an event has another partition key, or with ORDER STREAM another partition. */
 enum err rules_commit(struct decision *decision, struct span places,
-                      const struct uuid *partition_key) MUST_CHECK;
+                      const struct uuid *partition_key);
 /* Checks like rules_commit, for a transaction over several keys: the events may have any key, and
  * no change is made. Returns ERR_INVALID if the places aren't ascending. */
-enum err rules_prepare(struct decision *decision, struct span places) MUST_CHECK;
+enum err rules_prepare(struct decision *decision, struct span places);
 /* Acknowledges the events of a prepare that has committed. They have taken effect, so it doesn't
  * matter whether a consumer has given them back since, and their count of deliveries is 0 again. */
 void rules_settle(struct decision *decision, struct span places);

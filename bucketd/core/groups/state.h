@@ -9,7 +9,7 @@
 void groups_clear(struct groups *groups);
 /* Applies the changes in order. Returns false if one is malformed or doesn't fit the state; those
  * before it stay applied. */
-bool groups_apply(struct groups *groups, struct span changes, uint64_t now_ns) MUST_CHECK;
+[[nodiscard]] bool groups_apply(struct groups *groups, struct span changes, uint64_t now_ns);
 /* Moves cursors on the leader alone. The changes must all be CHANGE_NEXT, and aren't in the log. */
 void groups_look_on(struct groups *groups, struct span changes);
 /* A new leader calls this to convert delays from the wall clock to the monotonic one. A delay ends

@@ -59,7 +59,7 @@ struct wakeup {
 };
 
 #define WAKEUP_OF(pointer, member)                                                                 \
-    ((struct wakeup *)((char *)(pointer)-offsetof(struct wakeup, member)))
+    ((struct wakeup *)((char *)(pointer) - offsetof(struct wakeup, member)))
 
 static struct wakeup *wakeup_new(struct wakeups *wakeups, struct group *group);
 static void wakeup_free(struct wakeup *wakeup);

@@ -11,6 +11,6 @@ void holds_file_make(const struct holds *holds, const struct format_salt *salt,
 /* Appends the file's struct stored_hold to `listed`, ascending by idx. *ret_end has no term. The
  * errors are ERR_NOTFOUND, ERR_CORRUPT and ERR_IO. */
 enum err holds_file_read(struct disk *disk, const struct format_salt *salt, struct buf *listed,
-                         struct wal_point *ret_end) MUST_CHECK;
+                         struct wal_point *ret_end);
 /* Returns true if the segment has such a file, and it can't be read. `sierradb verify` asks. */
 bool holds_file_is_damaged(struct disk *disk, const struct format_salt *salt);

@@ -52,11 +52,8 @@ static bool has_bad_page(struct disk *disk, enum index_kind kind, const char *pa
     return is_bad;
 }
 
-static bool accept_any(void *ctx, const struct snapshot_header *header, struct span body)
+static bool accept_any(void *, const struct snapshot_header *, struct span)
 {
-    (void)ctx;
-    (void)header;
-    (void)body;
     return true;
 }
 

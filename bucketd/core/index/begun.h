@@ -44,4 +44,4 @@ struct begun_stream begun_stream(uint32_t hash, const struct uuid *partition_key
 /* Adds the streams that begin in a segment with index files. For jobs: it opens the file for
  * itself. Errors as of index_open. */
 enum err begun_read(struct disk *disk, const struct format_salt *salt,
-                    struct begun_list *list) MUST_CHECK;
+                    struct begun_list *list);

@@ -155,7 +155,7 @@ void segments_on_entry(struct segments *segments, const struct wal_entry *entry)
 /* Recovery: entries from this idx on are dead. */
 void segments_on_cut(struct segments *segments, uint64_t from_idx);
 /* Recovery: the older segments. Rebuilds missing indexes from recovery->unchecked on. */
-enum err segments_open(struct segments *segments, const struct wal_recovery *recovery) MUST_CHECK;
+enum err segments_open(struct segments *segments, const struct wal_recovery *recovery);
 /* Does the same for a segment below that, by its inventory. */
 void segments_adopt(struct segments *segments, uint64_t number,
                     const struct segment_inventory *found);
@@ -165,7 +165,7 @@ void segments_roll(struct segments *segments, uint64_t number);
 void segments_seal(struct segments *segments, uint64_t number);
 /* The i-th part's index. It reads nothing, and so returns ERR_OK: lookups open the files that they
  * need. It trims the cache, so other parts' indexes and all cached pages may be gone afterwards. */
-enum err segments_index(struct segments *segments, uint32_t i, struct index **ret_index) MUST_CHECK;
+enum err segments_index(struct segments *segments, uint32_t i, struct index **ret_index);
 /* The index cache holds more memory than is configured. */
 static inline bool segments_are_full(const struct segments *segments)
 {
@@ -176,7 +176,7 @@ void segments_trim(struct segments *segments, const struct segment *keep);
 /* A lookup met a bad page: closes the index and builds the index from the data. A damaged
  * segment may come out as several parts: *ret_i is then the last of them. ERR_CORRUPT: only the
  * data is damaged, and a single node keeps the index. */
-enum err segments_rebuild(struct segments *segments, uint32_t i, uint32_t *ret_i) MUST_CHECK;
+enum err segments_rebuild(struct segments *segments, uint32_t i, uint32_t *ret_i);
 /* The segment was written anew: this is its index, and it has no index files yet. NULL: it is still
  * damaged, and indexed as far as it can be read. */
 void segments_replace(struct segments *segments, uint64_t number, struct index *index);
@@ -196,11 +196,11 @@ struct index *segments_open_index(struct segments *segments);
  * search goes on behind damaged stretches, and sets it where it met one. */
 enum err segments_find_stream(struct segments *segments, uint32_t partition, struct span stream,
                               uint32_t below, uint32_t *ret_i, struct index_stream *ret_stream,
-                              bool *holed) MUST_CHECK;
+                              bool *holed);
 /* The same for the parts from `from` on. */
 enum err segments_find_stream_from(struct segments *segments, uint32_t from, uint32_t partition,
                                    struct span stream, uint32_t below, uint32_t *ret_i,
-                                   struct index_stream *ret_stream, bool *holed) MUST_CHECK;
+                                   struct index_stream *ret_stream, bool *holed);
 /* Finds the part that holds a version, which is known to lie in the parts from `from` on and before
  * `below`. The versions are the first ones that may be in `from` and that are in `below`. Looks at
  * a few parts, however many there are. ERR_CORRUPT: none has it. */
@@ -210,24 +210,24 @@ struct version_range {
 };
 enum err segments_find_version(struct segments *segments, uint32_t partition, struct span stream,
                                uint64_t version, const struct version_range *range, uint32_t *ret_i,
-                               struct index_stream *ret_stream) MUST_CHECK;
+                               struct index_stream *ret_stream);
 /* The part that holds a sequence is the last one before *ret_below, or an older part of
  * the same segment. The segments' checkpoints say so, and their CRCs aren't checked here.
  * ERR_AGAIN. */
 enum err segments_below_sequence(struct segments *segments, uint32_t partition, uint64_t sequence,
-                                 uint32_t *ret_below) MUST_CHECK;
+                                 uint32_t *ret_below);
 /* The partition's next sequence when the segment began, likewise unchecked. */
 enum err segments_start(struct segments *segments, uint64_t segment, uint32_t partition,
-                        uint64_t *ret_next_seq) MUST_CHECK;
+                        uint64_t *ret_next_seq);
 /* The part that has the first event at or above a position, or an earlier one. ERR_AGAIN. */
 enum err segments_guess_position(struct segments *segments, uint64_t position,
-                                 uint32_t *ret_i) MUST_CHECK;
+                                 uint32_t *ret_i);
 /* Of the i-th part's file (struct segment_header). Errors as of wal_header_peek; ERR_AGAIN. */
-enum err segments_edition(struct segments *segments, uint32_t i, uint64_t *ret_edition) MUST_CHECK;
+enum err segments_edition(struct segments *segments, uint32_t i, uint64_t *ret_edition);
 /* How many parts, from the oldest on, are proven to have no event above a position. It bisects the
  * segments' checkpoints, and reads each of them once at most. ERR_AGAIN. */
 enum err segments_count_up_to(struct segments *segments, uint64_t position,
-                              uint32_t *ret_count) MUST_CHECK;
+                              uint32_t *ret_count);
 /* The next candidate for an event id, newest part first; begin with `left` = all parts, and the
  * later fields 0. Errors as above, when all whole parts have been searched. */
 struct event_search {
@@ -238,25 +238,25 @@ struct event_search {
 };
 enum err segments_find_event(struct segments *segments, const struct uuid *event_id,
                              struct event_search *search, uint64_t *ret_segment,
-                             uint32_t *ret_position) MUST_CHECK;
+                             uint32_t *ret_position);
 
 /* Where in the i-th part there may be events with any of these names: anywhere, as long as no file
  * tells. If it is missing or damaged, it will be made. ERR_AGAIN. */
 enum err segments_find_names(struct segments *segments, uint32_t i, const struct span *names,
-                             uint32_t count, struct stretches *ret_stretches) MUST_CHECK;
+                             uint32_t count, struct stretches *ret_stretches);
 /* The names of the i-th part's events. ERR_NOTFOUND: no file tells them; it will be made, as above.
  * ERR_AGAIN. */
 enum err segments_list_names(struct segments *segments, uint32_t i,
-                             struct index_names *ret_names) MUST_CHECK;
+                             struct index_names *ret_names);
 
 /* index_find_term and index_seek_term in the i-th part, with terms of segments->term_space. A part
  * that is known to have no tags isn't opened. After ERR_CORRUPT the caller calls segments_rebuild,
  * and looks again. Damaged stretches between parts (hole_before) are the caller's to notice. What
  * lookups cost shows in pager->reads. */
 enum err segments_find_term(struct segments *segments, uint32_t i, uint64_t term,
-                            struct term_list *ret_list) MUST_CHECK;
+                            struct term_list *ret_list);
 enum err segments_seek_term(struct segments *segments, uint32_t i, struct term_list *list,
-                            uint32_t from, bool backward, uint32_t *ret_position) MUST_CHECK;
+                            uint32_t from, bool backward, uint32_t *ret_position);
 /* A hint: the term will be looked up in each of the parts from `from` on and before `below`. */
 void segments_expect_term(const struct segments *segments, uint64_t term, uint32_t from,
                           uint32_t below);
@@ -295,7 +295,7 @@ void segments_walk(struct segments *segments, struct stream_walk *walk);
 void segments_walk_release(struct stream_walk *walk);
 /* The next stream of the cursor's segment. ERR_NOTFOUND: there is none; ERR_CORRUPT: the segment
  * isn't whole. */
-enum err segments_next_stream(struct segments *segments, struct stream_cursor *cursor) MUST_CHECK;
+enum err segments_next_stream(struct segments *segments, struct stream_cursor *cursor);
 
 /* --- summaries.c --- */
 void summaries_open(struct segments *segments);

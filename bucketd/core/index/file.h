@@ -41,7 +41,7 @@ struct index_files {
 };
 
 /* Opens one of the files, unless it is open. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO, ERR_AGAIN. */
-enum err index_files_open(struct index_files *files, enum index_kind kind) MUST_CHECK;
+enum err index_files_open(struct index_files *files, enum index_kind kind);
 void index_files_close(struct index_files *files, enum index_kind kind);
 /* The same for a file that the segment must have: ERR_CORRUPT also where it is missing. */
 static inline enum err index_files_need(struct index_files *files, enum index_kind kind)
@@ -52,16 +52,16 @@ static inline enum err index_files_need(struct index_files *files, enum index_ki
 
 /* Reads and checks header, size and table of page CRCs. On error nothing is held. */
 enum err index_file_open(struct index_file *file, enum index_kind kind, struct disk *disk,
-                         const char *path, const struct format_salt *salt) MUST_CHECK;
+                         const char *path, const struct format_salt *salt);
 /* The same, but no page can be read until index_file_use_cache. */
 enum err index_file_peek(struct index_file *file, enum index_kind kind, struct disk *disk,
-                         const char *path, const struct format_salt *salt) MUST_CHECK;
+                         const char *path, const struct format_salt *salt);
 /* What the file holds counts in the cache from now on. After index_file_peek, the cache will also
  * have its pages. */
 void index_file_use_cache(struct index_file *file, struct index_cache *cache);
 /* The same of a whole file in memory, which stays its owner's; the salt is what the header says. */
 enum err index_file_init(struct index_file *file, enum index_kind kind,
-                         struct span bytes) MUST_CHECK;
+                         struct span bytes);
 void index_file_release(struct index_file *file);
 /* Of a segment's file with this name. Returns `path`. */
 const char *index_file_path(uint64_t segment, const char *name,
@@ -84,14 +84,14 @@ static inline enum err index_file_outcome(struct index_file *file, enum err err)
 
 /* The entry, its list checked to lie within the lists. ERR_CORRUPT. */
 enum err index_file_stream(struct index_file *file, uint32_t slot,
-                           struct sidx_entry *ret_entry) MUST_CHECK;
+                           struct sidx_entry *ret_entry);
 enum err index_file_partition(struct index_file *file, uint32_t slot,
-                              struct pidx_entry *ret_entry) MUST_CHECK;
+                              struct pidx_entry *ret_entry);
 enum err index_file_term(struct index_file *file, uint32_t slot,
-                         struct tidx_entry *ret_entry) MUST_CHECK;
+                         struct tidx_entry *ret_entry);
 /* ERR_NOTFOUND, ERR_CORRUPT. */
 enum err index_file_find_term(struct index_file *file, uint64_t term,
-                              struct tidx_entry *ret_entry) MUST_CHECK;
+                              struct tidx_entry *ret_entry);
 /* The name of an entry; ptr NULL: damaged. */
 struct span index_file_name(struct index_file *file, const struct sidx_entry *entry);
 /* Where its stream begins; `name` is that one. */
@@ -101,12 +101,12 @@ static inline uint64_t index_file_first(const struct sidx_entry *entry, struct s
 }
 /* The i-th of the names of events. ERR_CORRUPT. */
 enum err index_file_named(struct index_file *file, uint32_t i, struct nidx_entry *ret_entry,
-                          struct span *ret_name) MUST_CHECK;
+                          struct span *ret_name);
 /* The order in which names stand there. */
 int index_compare_names(struct span a, struct span b);
 /* i-th position of a list of an entry that was checked. */
 enum err index_file_position(struct index_file *file, uint32_t list, uint32_t count, uint32_t i,
-                             uint32_t *ret_position) MUST_CHECK;
+                             uint32_t *ret_position);
 /* The entries of a bucket: [*ret_from, *ret_to). ERR_CORRUPT. */
 enum err index_file_bucket(struct index_file *file, uint32_t bucket, uint32_t *ret_from,
-                           uint32_t *ret_to) MUST_CHECK;
+                           uint32_t *ret_to);

@@ -11,4 +11,4 @@
  * `each`. */
 enum err index_list_ids(struct disk *disk, const struct format_salt *salt,
                         void (*each)(void *ctx, uint64_t hash, uint32_t offset), void *ctx,
-                        uint32_t *ret_bits) MUST_CHECK;
+                        uint32_t *ret_bits);

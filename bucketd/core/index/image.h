@@ -23,4 +23,4 @@ void index_image_finish(struct index_image *image, enum index_kind kind,
                         const struct format_salt *salt);
 /* As <dir>/<name>.new, synced, renamed; the directory is the caller's to sync. */
 enum err index_image_write(const struct index_image *image, struct disk *disk, const char *dir,
-                           const char *name) MUST_CHECK;
+                           const char *name);

@@ -89,7 +89,7 @@ extern const char
  * <name>.new, synced, renamed; then the directory is synced. Runs in a job: the index must not
  * change meanwhile (lookups may go on). `salt` names the segment (where is ignored). */
 enum err index_write(const struct index *index, struct disk *disk, const char *dir,
-                     const struct format_salt *salt) MUST_CHECK;
+                     const struct format_salt *salt);
 /* The index whose files are in `dir`. Nothing is read yet: each lookup opens the file that it
  * needs, and returns ERR_CORRUPT if that is missing. The cache gets the pages, unless it is NULL.
  */
@@ -106,17 +106,17 @@ void index_set_own(struct index *index);
 /* Reads the heads of the three files. The counts of an index in files are known only afterwards.
  * ERR_NOTFOUND: one is missing; ERR_CORRUPT: a header or size is wrong, or the salt is another's;
  * ERR_IO. */
-enum err index_open_files(struct index *index) MUST_CHECK;
+enum err index_open_files(struct index *index);
 /* Both, without a cache. */
 enum err index_open(struct disk *disk, const char *dir, const struct format_salt *salt,
-                    struct index **ret_index) MUST_CHECK;
+                    struct index **ret_index);
 /* What a start needs of a segment's index: it reads the head of one file. Errors as above. */
 struct index_counts {
     uint32_t begun, terms; /* as index_begun and index_term_count */
     bool has_trims;
 };
 enum err index_peek(struct disk *disk, const struct format_salt *salt,
-                    struct index_counts *ret_counts) MUST_CHECK;
+                    struct index_counts *ret_counts);
 bool index_in_files(const struct index *index);
 /* False: lookups of partitions all wait for the head of their file. */
 bool index_has_partitions_open(const struct index *index);
@@ -124,7 +124,7 @@ bool index_has_partitions_open(const struct index *index);
 uint32_t index_begun(const struct index *index);
 /* Walks every page: ERR_CORRUPT where one is damaged or the tables contradict each other;
  * ERR_NOTFOUND: tag.tidx is missing. For `verify`. */
-enum err index_check_all(struct index *index) MUST_CHECK;
+enum err index_check_all(struct index *index);
 
 /* Frees memory; the files stay. */
 void index_free(struct index *index);
@@ -138,17 +138,17 @@ void index_free(struct index *index);
  * *ret_position is a candidate whose id the caller compares; `skip` = how many candidates to pass
  * over (0 at first). In memory the id itself is compared. */
 enum err index_find_event(struct index *index, const struct uuid *event_id, uint32_t skip,
-                          uint32_t *ret_position) MUST_CHECK;
+                          uint32_t *ret_position);
 /* Exact: the stream id itself is compared. */
 enum err index_find_stream(struct index *index, uint32_t partition, struct span stream,
-                           struct index_stream *ret_stream) MUST_CHECK;
+                           struct index_stream *ret_stream);
 enum err index_find_partition(struct index *index, uint32_t partition,
-                              struct index_partition *ret_partition) MUST_CHECK;
+                              struct index_partition *ret_partition);
 /* i-th event of the stream (partition) in this segment, i < count. */
 enum err index_stream_position(struct index *index, const struct index_stream *stream, uint32_t i,
-                               uint32_t *ret_position) MUST_CHECK;
+                               uint32_t *ret_position);
 enum err index_partition_position(struct index *index, const struct index_partition *partition,
-                                  uint32_t i, uint32_t *ret_position) MUST_CHECK;
+                                  uint32_t i, uint32_t *ret_position);
 
 /* A walk over the streams of one segment, in no order. All but `segment` begins as zeros. */
 struct stream_cursor {
@@ -166,7 +166,7 @@ static inline struct span stream_cursor_name(const struct stream_cursor *cursor)
     return span_of(cursor->name, cursor->name_len);
 }
 /* Moves on to the next one. ERR_NOTFOUND: there is none; ERR_CORRUPT. */
-enum err index_next_stream(struct index *index, struct stream_cursor *cursor) MUST_CHECK;
+enum err index_next_stream(struct index *index, struct stream_cursor *cursor);
 
 /* --- names of events --- */
 
@@ -175,10 +175,10 @@ enum err index_next_stream(struct index *index, struct stream_cursor *cursor) MU
 /* That file of a segment tells which names its events have, and where in data.evts those of a name
  * lie. It is made behind the index files, in a job: it needs them and the data. `salt` names the
  * segment. ERR_NOTFOUND, ERR_CORRUPT: of what it is made from. */
-enum err index_names_write(struct disk *disk, const struct format_salt *salt) MUST_CHECK;
+enum err index_names_write(struct disk *disk, const struct format_salt *salt);
 /* Makes it in memory and compares. ERR_CORRUPT: the file isn't what it should be; ERR_NOTFOUND:
  * there is none. For `verify`. */
-enum err index_names_check(struct disk *disk, const struct format_salt *salt) MUST_CHECK;
+enum err index_names_check(struct disk *disk, const struct format_salt *salt);
 
 /* Where the events of some names lie. */
 struct stretches {
@@ -197,7 +197,7 @@ uint64_t stretches_next(const struct stretches *stretches, uint32_t position, bo
 /* Those of any of the names. ERR_NOTFOUND: there is no such file, or the index is in memory;
  * ERR_CORRUPT: it is damaged, or made for another index. */
 enum err index_find_names(struct index *index, const struct span *names, uint32_t count,
-                          struct stretches *ret_stretches) MUST_CHECK;
+                          struct stretches *ret_stretches);
 
 /* All names of a segment. Valid until the next look at another segment's index. */
 #define INDEX_NAMES_MAX 4096u
@@ -211,7 +211,7 @@ struct index_name {
     uint64_t stretches; /* the set of struct stretches */
 };
 /* Errors as above. */
-enum err index_list_names(struct index *index, struct index_names *ret_names) MUST_CHECK;
+enum err index_list_names(struct index *index, struct index_names *ret_names);
 /* False: that was the last one. */
 bool index_names_next(struct index_names *names, struct index_name *ret_name);
 /* Ascending. */
@@ -238,21 +238,21 @@ void index_summary_path(uint64_t first, uint64_t disk_id, char path[static INDEX
 /* Builds that file; salt->segment is the first. Runs in a job. ERR_NOTFOUND, ERR_CORRUPT: of an
  * index file. */
 enum err index_summary_write(struct disk *disk, const struct format_salt *salt,
-                             uint64_t disk_id) MUST_CHECK;
+                             uint64_t disk_id);
 /* As index_attach: the first lookup opens the file. */
 struct index_summary *index_summary_attach(struct disk *disk, const struct format_salt *salt,
                                            uint64_t disk_id, struct index_cache *cache);
 /* Opens it at once, without a cache. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO. */
 enum err index_summary_open(struct disk *disk, const struct format_salt *salt, uint64_t disk_id,
-                            struct index_summary **ret_summary) MUST_CHECK;
+                            struct index_summary **ret_summary);
 /* It can be opened. */
 bool index_summary_exists(struct disk *disk, const struct format_salt *salt, uint64_t disk_id);
 void index_summary_free(struct index_summary *summary);
 /* ERR_NOTFOUND: in none of the segments; ERR_AGAIN. ERR_OK also after a fault. */
 enum err index_summary_find_event(struct index_summary *summary,
-                                  const struct uuid *event_id) MUST_CHECK;
+                                  const struct uuid *event_id);
 enum err index_summary_find_stream(struct index_summary *summary, uint32_t partition,
-                                   struct span stream) MUST_CHECK;
+                                   struct span stream);
 /* Not ERR_OK: a look met a bad page or no file, so it should be made anew. */
 enum err index_summary_fault(const struct index_summary *summary);
 
@@ -276,7 +276,7 @@ struct index_line {
 
 /* Describes any index file or summary line by line, checking all of it. */
 enum err index_walk(struct span file, void (*line)(void *ctx, const struct index_line *line),
-                    void *ctx) MUST_CHECK;
+                    void *ctx);
 /* The same as text. */
 enum err index_dump(struct span file, void (*line)(void *ctx, const char *text),
-                    void *ctx) MUST_CHECK;
+                    void *ctx);

@@ -29,11 +29,11 @@ void index_memory_list_begun(const struct index_memory *memory, uint64_t below,
                              struct begun_list *list);
 
 enum err index_memory_find_event(const struct index_memory *memory, const struct uuid *event_id,
-                                 uint32_t skip, uint32_t *ret_position) MUST_CHECK;
+                                 uint32_t skip, uint32_t *ret_position);
 enum err index_memory_find_stream(const struct index_memory *memory, uint32_t partition,
-                                  struct span stream, struct index_stream *ret_stream) MUST_CHECK;
+                                  struct span stream, struct index_stream *ret_stream);
 enum err index_memory_find_partition(const struct index_memory *memory, uint32_t partition,
-                                     struct index_partition *ret_partition) MUST_CHECK;
+                                     struct index_partition *ret_partition);
 uint32_t index_memory_stream_position(const struct index_memory *memory, uint32_t slot, uint32_t i);
 uint32_t index_memory_partition_position(const struct index_memory *memory, uint32_t slot,
                                          uint32_t i);
@@ -71,16 +71,16 @@ void index_files_free(struct index_files *files);
 uint32_t index_files_events(const struct index_files *files);
 size_t index_files_memory(const struct index_files *files);
 enum err index_files_find_event(struct index_files *files, const struct uuid *event_id,
-                                uint32_t skip, uint32_t *ret_position) MUST_CHECK;
+                                uint32_t skip, uint32_t *ret_position);
 enum err index_files_find_stream(struct index_files *files, uint32_t partition, struct span stream,
-                                 struct index_stream *ret_stream) MUST_CHECK;
+                                 struct index_stream *ret_stream);
 enum err index_files_find_partition(struct index_files *files, uint32_t partition,
-                                    struct index_partition *ret_partition) MUST_CHECK;
+                                    struct index_partition *ret_partition);
 enum err index_files_stream_position(struct index_files *files, const struct index_stream *stream,
-                                     uint32_t i, uint32_t *ret_position) MUST_CHECK;
+                                     uint32_t i, uint32_t *ret_position);
 enum err index_files_partition_position(struct index_files *files,
                                         const struct index_partition *partition, uint32_t i,
-                                        uint32_t *ret_position) MUST_CHECK;
+                                        uint32_t *ret_position);
 enum err index_files_next_stream(struct index_files *files, struct stream_cursor *cursor,
-                                 struct span *ret_name) MUST_CHECK;
-enum err index_files_check(struct index_files *files) MUST_CHECK;
+                                 struct span *ret_name);
+enum err index_files_check(struct index_files *files);

@@ -13,7 +13,7 @@
 
 /* Reads the footer of `dir`/data.evts. Returns ERR_CORRUPT if the file has no intact one. */
 enum err origin_read_footer(struct disk *disk, const char *dir, const struct format_salt *salt,
-                            struct segment_footer *ret_footer) MUST_CHECK;
+                            struct segment_footer *ret_footer);
 
 struct origin_event {
     struct buf bytes; /* `event` points into this buffer, which the caller releases. */
@@ -24,4 +24,4 @@ struct origin_event {
 /* Finds the last intact event before `data_end`. Returns ERR_NOTFOUND if none begins within a MiB.
  */
 enum err origin_read_last_event(struct disk *disk, const char *dir, const struct format_salt *salt,
-                                uint64_t data_end, struct origin_event *last) MUST_CHECK;
+                                uint64_t data_end, struct origin_event *last);

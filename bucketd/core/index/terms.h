@@ -58,22 +58,22 @@ uint32_t index_term_count(const struct index *index);
 /* Opens a cursor over the term's positions. ERR_NOTFOUND: no event of the segment has the term.
  * ERR_CORRUPT: tag.tidx is missing or corrupt, and the index must be rebuilt. ERR_AGAIN: the pager
  * must read from the disk first. */
-enum err index_find_term(struct index *index, uint64_t term, struct term_list *ret_list) MUST_CHECK;
+enum err index_find_term(struct index *index, uint64_t term, struct term_list *ret_list);
 /* A hint for the CPU's caches: the term will be looked up soon. */
 void index_expect_term(const struct index *index, uint64_t term);
 /* Returns the term with this number, below index_term_count, of an index in files. Errors as
  * above. */
 enum err index_term_at(struct index *index, uint32_t number, uint64_t *ret_term,
-                       struct term_list *ret_list) MUST_CHECK;
+                       struct term_list *ret_list);
 /* Finds the first position at or above `from`, or backwards the last one at or below it. The search
  * takes doubling steps from where the last seek has ended, or else from the end at which the
  * direction begins. Seeks may come in any order, but short distances are cheap. Returns
  * ERR_NOTFOUND if there is none. After the other errors above, the same seek may be repeated. */
 enum err index_seek_term(struct index *index, struct term_list *list, uint32_t from, bool backward,
-                         uint32_t *ret_position) MUST_CHECK;
+                         uint32_t *ret_position);
 /* Whether the term has this position; false on errors, too. For `verify`. */
 bool index_term_has(struct index *index, uint64_t term, uint32_t position);
 
 /* Returns ERR_NOTFOUND if none of the summary's segments has the term, and ERR_OK if one may, or if
  * the filter is corrupt. ERR_AGAIN: the pager must read from the disk first. */
-enum err index_summary_find_term(struct index_summary *summary, uint64_t term) MUST_CHECK;
+enum err index_summary_find_term(struct index_summary *summary, uint64_t term);

@@ -46,10 +46,10 @@ void batch_add_cut(struct batch *batch, uint32_t base, uint64_t by_term,
 void batch_close(struct batch *batch, const struct wal_state *state, uint64_t commit_idx);
 /* Not synced. */
 enum err batch_write(struct batch *batch, uint32_t base, struct disk *disk,
-                     struct file *file) MUST_CHECK;
+                     struct file *file);
 /* Durable afterwards. zeros_end: see disk_ops. */
 enum err batch_write_sync(struct batch *batch, uint32_t base, struct disk *disk, struct file *file,
-                          uint64_t zeros_end) MUST_CHECK;
+                          uint64_t zeros_end);
 
 /* A batch as it was written, with its mark, has got other records and stands at this offset now:
  * sets the mark's length and CRC. */

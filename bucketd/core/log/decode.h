@@ -92,8 +92,8 @@ uint32_t wal_crc_struct(uint32_t base, uint64_t where, const void *bytes, size_t
 /* Reads the record or the transaction that the bytes begin with; they may be longer. CRCs aren't
  * checked. *point: the last entry before it, and the last one behind it afterwards. Returns what is
  * wrong, NULL: nothing. */
-const char *wal_record_read(struct span bytes, struct wal_point *point,
-                            struct wal_record *ret) MUST_CHECK;
+[[nodiscard]] const char *wal_record_read(struct span bytes, struct wal_point *point,
+                            struct wal_record *ret);
 /* The CRC of a record of this length. */
 uint32_t wal_record_crc(uint32_t base, uint64_t where, const uint8_t *record, uint64_t len);
 /* The chain behind a record of an entry of this term. */
@@ -109,9 +109,9 @@ struct wal_group_id {
 
 /* Reads a CONFIG entry's record. ERR_CORRUPT: it isn't one, or is of another bucket. */
 enum err wal_config_parse(struct span record, const struct wal_group_id *group,
-                          struct wal_voters *ret_voters) MUST_CHECK;
+                          struct wal_voters *ret_voters);
 /* Checks that this entry, as it travels, is whole, the next one after this state, and chained to
  * it. first_seq isn't checked. *ret_voters: of a CONFIG. ERR_CORRUPT. */
 enum err wal_entry_follows(const struct wal_group_id *group, const struct wal_state *state,
                            struct span entry, struct wal_record *ret_record,
-                           struct wal_voters *ret_voters) MUST_CHECK;
+                           struct wal_voters *ret_voters);

@@ -22,10 +22,10 @@ struct entries {
 /* Initialises *entries in place. entries_close must follow ERR_OK. The errors are those of
  * wal_pass_open. */
 enum err entries_open(struct entries *entries, struct disk *disk, const struct wal_config *wal,
-                      uint64_t segment) MUST_CHECK;
+                      uint64_t segment);
 void entries_close(struct entries *entries);
 /* Returns the entry after entries->idx, in the form in which replicas exchange it. It is valid
  * until the next call. Nothing after last_idx is read. ERR_NOTFOUND: the segment ends before that
  * entry. Other errors are ERR_CORRUPT and ERR_IO. */
 enum err entries_next(struct entries *entries, uint64_t last_idx, struct entry_head *ret_head,
-                      struct span *ret_entry) MUST_CHECK;
+                      struct span *ret_entry);

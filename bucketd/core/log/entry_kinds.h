@@ -1,8 +1,6 @@
 /* The kinds of log entries and their properties, generated from the rows of entry_kinds.def. */
 #pragma once
 
-#include <stdbool.h>
-
 /* A kind is one byte, as it is stored and sent. A kind from another node may have any value until
  * its entry is decoded. */
 enum __attribute__((packed)) entry_kind {

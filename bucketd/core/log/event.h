@@ -108,7 +108,7 @@ static inline bool event_has_more(struct span bytes)
 }
 
 /* Adds the data to event->view. What is compressed is put into scratch. */
-enum err event_complete(struct event_read *event, struct buf *scratch) MUST_CHECK;
+enum err event_complete(struct event_read *event, struct buf *scratch);
 
 /* What is left of an event that is deleted, as event_write. chain: the one behind it. */
 size_t event_write_emptied(uint8_t *to, const struct event_read *event, uint64_t chain);

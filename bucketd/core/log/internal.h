@@ -176,17 +176,17 @@ void wal_checkpoint_make(const struct wal *wal, struct buf *out);
 void wal_segment_begin(struct wal *wal, uint64_t segment, struct wal_handles files,
                        uint64_t zeroed_end);
 /* Whether records of `bound` fit behind the open group's records; starts what is missing. */
-enum err wal_space_fits(struct wal *wal, uint64_t bound, enum wal_room room) MUST_CHECK;
+enum err wal_space_fits(struct wal *wal, uint64_t bound, enum wal_room room);
 /* Starts preparing what will be needed soon. */
 void wal_space_poll(struct wal *wal);
 /* The work of the spare's job: makes the file, gets the space. */
-enum err wal_spare_prepare(struct wal_space_job *job, struct disk *disk) MUST_CHECK;
+enum err wal_spare_prepare(struct wal_space_job *job, struct disk *disk);
 /* In a job: completes the segment that is left, and opens the next one. */
-enum err wal_roll_write(struct wal_flush_job *job, struct disk *disk) MUST_CHECK;
+enum err wal_roll_write(struct wal_flush_job *job, struct disk *disk);
 
 /* --- write.c --- */
 /* Writes all of segments/newest at a start. synced: as in struct end_record. */
-enum err wal_record_start(struct wal *wal, uint64_t synced) MUST_CHECK;
+enum err wal_record_start(struct wal *wal, uint64_t synced);
 
 /* --- record.c --- */
 /* Encodes the CONFIG entry of idx 1, made from the settings. */

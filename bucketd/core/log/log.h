@@ -233,7 +233,7 @@ struct wal_recovery {
     bool lost_end;     /* the newest segment is missing or has no beginning */
     bool is_cut_short; /* it has lost its last batches, and nothing tells how many */
 };
-enum err wal_open(struct wal *wal, struct wal_recovery *ret_recovery) MUST_CHECK;
+enum err wal_open(struct wal *wal, struct wal_recovery *ret_recovery);
 /* Records a clean stop, which proves to the next start where the log ends. It waits for the disk,
  * and does nothing while a job runs. The next flush takes the record back. */
 void wal_record_stop(struct wal *wal);
@@ -241,7 +241,7 @@ void wal_record_stop(struct wal *wal);
  * change of segments, and if the log has lost its end. */
 struct file *wal_newest_file(const struct wal *wal, struct end_record *ret_end);
 /* The size of a segment's data.evts. Errors as of the disk. */
-enum err wal_data_bytes(struct disk *disk, uint64_t segment, uint64_t *ret_bytes) MUST_CHECK;
+enum err wal_data_bytes(struct disk *disk, uint64_t segment, uint64_t *ret_bytes);
 /* Takes its result, once for each segment: adds it to wal_disk_bytes, or logs a missing file. */
 void wal_count_segment(struct wal *wal, uint64_t segment, enum err err, uint64_t bytes);
 
@@ -325,10 +325,10 @@ uint64_t wal_entry_max(const struct wal *wal);
  * what commits the tail) then makes the segment larger than configured instead. With one replica
  * nothing is ever cut, so a full segment is left at once. */
 enum wal_room { ROOM_WAIT, ROOM_MUST };
-enum err wal_fits(struct wal *wal, uint64_t bound, enum wal_room room) MUST_CHECK;
+enum err wal_fits(struct wal *wal, uint64_t bound, enum wal_room room);
 /* As with ROOM_WAIT, and `spare` bytes behind them are left: for records that must not meet a full
  * disk. A quarter of a segment is left at most. */
-enum err wal_fits_with_spare(struct wal *wal, uint64_t bound, uint64_t spare) MUST_CHECK;
+enum err wal_fits_with_spare(struct wal *wal, uint64_t bound, uint64_t spare);
 
 /* Encodes one transaction (after wal_fits said yes). partition_key: nil for the streams' own. Sets
  * first_seq by the partition's next_seq and moves it. positions[i] receives the offset of event i
@@ -349,7 +349,7 @@ uint64_t wal_append_short(struct wal *wal, enum entry_kind kind, struct span bod
 /* The records of a transaction as another bucket's log stores them, after wal_fits(records.len).
  * They get the next idx and this log's term. ERR_CORRUPT: they aren't whole. ERR_INVALID: they name
  * a term, or don't follow in a partition of this bucket. Then nothing was appended. */
-enum err wal_append_records(struct wal *wal, struct span records) MUST_CHECK;
+enum err wal_append_records(struct wal *wal, struct span records);
 /* A CONFIG entry: in force at once. */
 #define WAL_CONFIG_BOUND                                                                           \
     (32u + sizeof(struct config_body) + REPLICAS_MAX * sizeof(struct config_voter))
@@ -360,7 +360,7 @@ uint64_t wal_append_config(struct wal *wal, const struct wal_voters *voters);
  * this log's; ERR_INVALID: its first_seq isn't the partition's next. Then nothing was appended.
  * *ret_entry: where it stands now; valid until the next append. After wal_fits(bytes.len). */
 enum err wal_append_entry(struct wal *wal, struct span bytes,
-                          struct wal_entry *ret_entry) MUST_CHECK;
+                          struct wal_entry *ret_entry);
 /* Entries >= from_idx (> commit_idx) are dead: the log's state is that after from_idx - 1 again.
  * by_term <= this log's term. The caller has popped their events from the index. After
  * wal_fits(WAL_CUT_BOUND, ROOM_MUST). */
@@ -368,7 +368,7 @@ enum err wal_append_entry(struct wal *wal, struct span bytes,
 void wal_append_cut(struct wal *wal, uint64_t from_idx, uint64_t by_term);
 /* The head (with the length) of the entry that the bytes begin with, as it travels. ERR_TRUNCATED:
  * they don't hold all of it; ERR_CORRUPT. */
-enum err wal_peek_entry(struct span bytes, struct entry_head *ret_head) MUST_CHECK;
+enum err wal_peek_entry(struct span bytes, struct entry_head *ret_head);
 /* A new term with a vote (voted_for = node + 1) or without one yet (0), or the vote of the current
  * term that has none yet; in the open group. */
 void wal_append_vote(struct wal *wal, uint64_t term, uint64_t voted_for);
@@ -425,19 +425,19 @@ uint64_t wal_record_len(struct span bytes);
 /* Decodes and verifies the event at this offset. ERR_CORRUPT. The view is into bytes, or into
  * scratch where it was compressed. scratch NULL: metadata and payload aren't wanted. */
 enum err wal_decode_event(const struct format_salt *salt, uint64_t offset, struct span bytes,
-                          struct buf *scratch, struct event_view *ret_event) MUST_CHECK;
+                          struct buf *scratch, struct event_view *ret_event);
 /* Iterates over the events of an entry, whose CRCs have been checked: *at starts at 0. ERR_NOTFOUND
  * at the end (at once for other kinds). scratch NULL: metadata and payload aren't wanted.
  * *ret_position: offset of the event in its segment. */
 enum err wal_entry_event(const struct wal_entry *entry, uint64_t *at, struct buf *scratch,
-                         struct event_view *ret_event, uint32_t *ret_position) MUST_CHECK;
+                         struct event_view *ret_event, uint32_t *ret_position);
 /* What stands behind the term of an entry that isn't a transaction. */
 struct span wal_entry_body(const struct wal_entry *entry);
 /* What an entry, whose CRCs have been checked, changes in consumer groups; mostly nothing. */
 struct span wal_entry_changes(const struct wal_entry *entry);
 /* The parts of a CONFIG entry's record; ret_voters: struct config_voter[]. */
-bool wal_config_read(struct span record, struct config_body *ret_body,
-                     struct span *ret_voters) MUST_CHECK;
+[[nodiscard]] bool wal_config_read(struct span record, struct config_body *ret_body,
+                     struct span *ret_voters);
 
 static inline struct wal_stamps wal_checkpoint_stamps(const struct checkpoint *checkpoint)
 {
@@ -489,34 +489,34 @@ struct wal_scan_result {
 };
 /* What segments/newest says. ERR_NOTFOUND; ERR_CORRUPT: both copies are damaged. */
 enum err wal_newest_read(struct disk *disk, const struct format_salt *salt,
-                         struct newest_record *ret_record) MUST_CHECK;
+                         struct newest_record *ret_record);
 /* The same, unless the file is missing, corrupt or long outdated, and other files show that a
  * segment followed the last one. The record then names that lost segment, and *ret_is_inferred is
  * set. Not for a backup, which has no segments/newest and seals its last segment. */
 enum err wal_newest_find(struct disk *disk, const struct format_salt *salt,
-                         struct newest_record *ret_record, bool *ret_is_inferred) MUST_CHECK;
+                         struct newest_record *ret_record, bool *ret_is_inferred);
 /* The salt is that of the newest segment. Beside a running node, read the records before the
  * segment is opened. The only error is ERR_IO. */
 enum err wal_ends_read(struct disk *disk, const struct format_salt *salt,
-                       struct wal_ends *ret_ends) MUST_CHECK;
+                       struct wal_ends *ret_ends);
 /* Where a partition stood when a segment began, from the first copy of its checkpoint. Only these
  * few bytes are read and their CRC isn't checked: good for a guess that something else proves. */
 enum err wal_peek_next_seq(struct disk *disk, uint64_t segment, uint32_t partition,
-                           uint32_t bucket_count, uint64_t *ret_next_seq) MUST_CHECK;
+                           uint32_t bucket_count, uint64_t *ret_next_seq);
 /* The same for the chain. */
-enum err wal_peek_chain(struct disk *disk, uint64_t segment, uint64_t *ret_chain) MUST_CHECK;
+enum err wal_peek_chain(struct disk *disk, uint64_t segment, uint64_t *ret_chain);
 /* What wal_last_idx and wal_reached were when a segment began. */
 struct wal_start {
     uint64_t last_idx, reached;
 };
 /* Reads that from an intact copy of the segment's checkpoint. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO. */
 enum err wal_read_start(struct disk *disk, const struct wal_config *config, uint64_t segment,
-                        struct wal_start *ret_start) MUST_CHECK;
+                        struct wal_start *ret_start);
 /* The header of the salt's segment. ERR_NOTFOUND, ERR_CORRUPT, ERR_IO. */
 enum err wal_header_peek(struct disk *disk, const struct format_salt *salt,
-                         struct segment_header *ret_header) MUST_CHECK;
+                         struct segment_header *ret_header);
 /* Reads one data.evts whole in bounded pieces, checks every CRC, idx, chain and sequence,
  * decompresses every event. */
 enum err wal_scan_segment(struct disk *disk, uint64_t segment, const struct format_salt *salt,
                           const struct wal_scan *scan,
-                          struct wal_scan_result *ret_result) MUST_CHECK;
+                          struct wal_scan_result *ret_result);

@@ -64,5 +64,6 @@ void prepare_write_emptied(struct buf *out, const struct prepare *prepare, uint6
 /* `record` must be exactly one record, such as wal_entry.bytes, and the spans are views into it.
  * Its CRC isn't checked. Both return false if it is of another kind, or malformed. ret_chain may be
  * NULL, and gets 0 unless the prepare is emptied. */
-bool prepare_read(struct span record, struct prepare *ret_prepare, uint64_t *ret_chain) MUST_CHECK;
-bool settled_read(struct span record, struct settled *ret_settled) MUST_CHECK;
+[[nodiscard]] bool prepare_read(struct span record, struct prepare *ret_prepare,
+                                uint64_t *ret_chain);
+[[nodiscard]] bool settled_read(struct span record, struct settled *ret_settled);

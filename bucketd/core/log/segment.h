@@ -19,7 +19,7 @@ struct format_salt wal_salt(const struct wal_config *config, uint64_t segment);
 /* Where the first batch of a segment begins. */
 uint64_t wal_data_start(uint32_t slots);
 /* Appends the numbers of the segments' directories, as uint64_t and ascending. */
-enum err wal_segments_list(struct disk *disk, struct buf *numbers) MUST_CHECK;
+enum err wal_segments_list(struct disk *disk, struct buf *numbers);
 /* How much space is allocated at a time, and kept ahead of the last batch. */
 uint64_t wal_space_step(uint64_t segment_bytes);
 /* Where batches and reserve must end in a segment. */
@@ -78,12 +78,12 @@ struct wal_reader {
     uint64_t start; /* offset of the window's first byte */
     uint64_t ahead; /* the least that is read at a time; at first WAL_READ_BYTES */
 };
-enum err wal_reader_open(struct wal_reader *reader, struct disk *disk, const char *path) MUST_CHECK;
+enum err wal_reader_open(struct wal_reader *reader, struct disk *disk, const char *path);
 void wal_reader_close(struct wal_reader *reader);
 /* *ret_bytes stays valid until the next call; aligned as `offset` is. ERR_TRUNCATED: the file ends
  * before. */
 enum err wal_reader_get(struct wal_reader *reader, uint64_t offset, size_t len,
-                        const uint8_t **ret_bytes) MUST_CHECK;
+                        const uint8_t **ret_bytes);
 
 /* Header and checkpoint and, where there is one, the footer. */
 struct wal_front {
@@ -100,17 +100,17 @@ struct wal_front {
  * nothing was expected; both copies of the checkpoint are bad. */
 enum err wal_front_read(struct wal_reader *reader, const struct format_salt *salt,
                         const struct segment_header *expected, struct wal_front *ret,
-                        uint64_t **ret_next_seq, struct buf *what) MUST_CHECK;
+                        uint64_t **ret_next_seq, struct buf *what);
 /* It is this bucket's segment, but its front doesn't tell how it begins. */
 static inline bool wal_front_unknown(const struct wal_front *front)
 {
     return front->checkpoint_bad[0] && front->checkpoint_bad[1];
 }
 enum err wal_footer_read(struct wal_reader *reader, uint32_t base,
-                         struct wal_front *front) MUST_CHECK;
+                         struct wal_front *front);
 /* The same for a footer that begins at `where`, whatever follows it. */
 enum err wal_footer_read_at(struct wal_reader *reader, uint32_t base, uint64_t where,
-                            struct wal_front *front) MUST_CHECK;
+                            struct wal_front *front);
 
 /* What a header of this configuration looks like, without its CRC. */
 struct segment_header wal_header_make(const struct wal_config *config, uint64_t segment,
@@ -128,46 +128,46 @@ void wal_checkpoint_render(const struct wal_config *config, uint64_t disk_id,
                            struct buf *out);
 /* Not synced. */
 enum err wal_header_write(struct disk *disk, struct file *file, uint32_t base,
-                          struct segment_header *header) MUST_CHECK;
+                          struct segment_header *header);
 enum err wal_checkpoint_write(struct disk *disk, struct file *file, uint32_t base, unsigned copy,
-                              struct buf *checkpoint) MUST_CHECK;
+                              struct buf *checkpoint);
 /* Writes header and both copies; not synced. */
 enum err wal_front_write(struct disk *disk, struct file *file, uint32_t base,
-                         struct segment_header *header, struct buf *checkpoint) MUST_CHECK;
+                         struct segment_header *header, struct buf *checkpoint);
 /* Writes it, and cuts the file behind it, durably. A power cut may leave that cut half done, so the
  * footer is synced first: it then shows that the missing space held nothing. */
 enum err wal_footer_write(struct disk *disk, struct file *file, uint32_t base,
-                          struct segment_footer *footer) MUST_CHECK;
+                          struct segment_footer *footer);
 /* Gives data.new its name, durably. */
-enum err wal_publish(struct disk *disk, uint64_t segment) MUST_CHECK;
+enum err wal_publish(struct disk *disk, uint64_t segment);
 /* A whole file beside the log: it has its name only when all of it is synced. The name itself is
  * durable after a sync of the directory. */
 enum err wal_file_write(struct disk *disk, const char *dir, const char *name,
-                        struct span bytes) MUST_CHECK;
+                        struct span bytes);
 /* Removes a directory with its files; of_log: a whole log, with the directories in it. */
-enum err wal_dir_remove(struct disk *disk, const char *path, bool of_log) MUST_CHECK;
+enum err wal_dir_remove(struct disk *disk, const char *path, bool of_log);
 
 /* --- segments/newest (newest.c); log.h has the functions that read it --- */
 
 /* Notes which segment is the newest: durable afterwards. The salt's segment doesn't matter. */
 enum err wal_newest_write(struct disk *disk, const struct format_salt *salt, uint64_t segment,
-                          uint64_t disk_id) MUST_CHECK;
+                          uint64_t disk_id);
 /* The same for a running log, which keeps the end records. `end` becomes that of END_BY_FLUSH. */
 enum err wal_newest_write_with_end(struct disk *disk, const struct format_salt *salt,
-                                   const struct end_record *end) MUST_CHECK;
+                                   const struct end_record *end);
 /* Records that the log has lost its end in end.segment, since a start may remove the files that
  * have shown it. A full disk is no error. */
 enum err wal_newest_write_loss(struct disk *disk, const struct format_salt *salt,
-                               struct end_record end) MUST_CHECK;
+                               struct end_record end);
 /* Replaces one end record. Does nothing if the file is missing. */
 enum err wal_end_write(struct disk *disk, const struct format_salt *salt, enum end_writer writer,
-                       const struct end_record *end, bool syncs) MUST_CHECK;
+                       const struct end_record *end, bool syncs);
 /* The highest bounds that the records have for the file with this header; 0 where they have none.
  */
 struct end_record wal_end_expected(const struct wal_ends *ends,
                                    const struct segment_header *header);
 /* Before a new log begins. Durable with the next sync of the directory. */
-enum err wal_newest_forget(struct disk *disk) MUST_CHECK;
+enum err wal_newest_forget(struct disk *disk);
 
 /* --- the pass over a segment's batches (scan.c) --- */
 
@@ -214,7 +214,7 @@ struct wal_pass {
 };
 /* Sets the pass to the front's data and state (but for next_seq). */
 void wal_pass_begin(struct wal_pass *pass, const struct wal_front *front);
-enum err wal_pass_run(struct wal_pass *pass) MUST_CHECK;
+enum err wal_pass_run(struct wal_pass *pass);
 void wal_pass_release(struct wal_pass *pass);
 /* Counts a problem and tells pass->scan of it. */
 void wal_pass_problem(struct wal_pass *pass, enum wal_problem kind, uint64_t offset,
@@ -226,14 +226,14 @@ void wal_pass_problem(struct wal_pass *pass, enum wal_problem kind, uint64_t off
  * segment before replaces them. ERR_CORRUPT and wal_front_unknown: that one isn't whole either. */
 enum err wal_front_find(struct wal_reader *reader, const struct wal_config *config,
                         uint64_t segment, struct wal_front *ret, uint64_t **ret_next_seq,
-                        struct buf *what) MUST_CHECK;
+                        struct buf *what);
 /* Opens a segment and prepares a deep pass over it; `complete` is for the caller to set. After
  * ERR_OK wal_pass_close must follow. ERR_NOTFOUND; errors of wal_front_find. */
 enum err wal_pass_open(struct wal_pass *pass, struct wal_reader *reader, struct disk *disk,
                        const struct wal_config *config, uint64_t segment,
-                       const struct wal_scan *scan, struct wal_front *ret_front) MUST_CHECK;
+                       const struct wal_scan *scan, struct wal_front *ret_front);
 void wal_pass_close(struct wal_pass *pass);
 /* The state at the end of the segment before this one; segment 0 begins with nothing. *ret_state
  * owns next_seq. ERR_CORRUPT: it isn't whole, or missing. */
 enum err wal_start_read(struct disk *disk, const struct wal_config *config, uint64_t segment,
-                        struct wal_state *ret_state, struct wal_config_at *ret_config) MUST_CHECK;
+                        struct wal_state *ret_state, struct wal_config_at *ret_config);

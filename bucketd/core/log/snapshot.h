@@ -33,7 +33,7 @@ typedef bool snapshot_loader(void *ctx, const struct snapshot_header *header, st
  * without its term. The errors are ERR_NOTFOUND, ERR_CORRUPT and ERR_IO. */
 enum err snapshot_read(struct disk *disk, const struct format_salt *salt,
                        const struct snapshot_kind *kind, snapshot_loader *load, void *ctx,
-                       struct wal_point *ret_end) MUST_CHECK;
+                       struct wal_point *ret_end);
 
 /* Removes the files with this name that aren't to be kept, in the segments below `end`. The newest
  * of them must be intact. A file that can't be removed stays until the next call. */
@@ -52,5 +52,4 @@ struct snapshot_replay {
 /* Delivers a segment's entries up to the first that is missing, and returns ERR_CORRUPT if one is.
  * ERR_INVALID: the segment doesn't follow `before`. Other errors are those of wal_scan_segment. */
 enum err snapshot_replay(struct disk *disk, const struct wal_config *config, uint64_t segment,
-                         const struct snapshot_replay *replay,
-                         struct wal_scan_result *ret_result) MUST_CHECK;
+                         const struct snapshot_replay *replay, struct wal_scan_result *ret_result);

@@ -19,7 +19,6 @@
  * no class has half as many. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The classes of merges, highest priority first. */

@@ -58,7 +58,7 @@ struct span cursor_move(struct pager *pager, struct page_cursor *cursor, uint64_
 /* Returns `len` bytes at the cursor, valid until the cursor's next use. Fails with ERR_CORRUPT if
  * the file ends before, and with the errors of pager_read. */
 enum err cursor_get(struct pager *pager, struct page_cursor *cursor, size_t len,
-                    struct page_planner *planner, const uint8_t **ret_bytes) MUST_CHECK;
+                    struct page_planner *planner, const uint8_t **ret_bytes);
 /* Notes that the record at the cursor, of this length, has been verified. */
 void cursor_set_checked(struct pager *pager, const struct page_cursor *cursor, size_t len);
 /* Adds these bytes to the round trip that a miss has already caused, unless they are cached. */

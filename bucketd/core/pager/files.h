@@ -28,6 +28,6 @@ bool files_lend(const struct pager *pager, struct paged_file *file);
 void files_take_back(struct pager *pager, struct paged_file *file);
 /* Opens a file and learns its size. It blocks, and jobs may call it. */
 enum err files_open(struct disk *disk, const char *path, bool sequential, struct file **ret_handle,
-                    uint64_t *ret_size) MUST_CHECK;
+                    uint64_t *ret_size);
 /* Closes the files whose paths begin with `prefix`. */
 void files_close(struct pager *pager, const char *prefix);

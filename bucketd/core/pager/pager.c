@@ -467,10 +467,8 @@ static enum err paged_open(struct disk *disk, const char *path, enum open_mode m
     return err;
 }
 
-static void paged_close(struct disk *disk, struct file *file)
+static void paged_close(struct disk *, struct file *)
 {
-    (void)disk;
-    (void)file;
 }
 
 static enum err paged_pread(struct disk *disk, struct file *file, uint64_t offset, void *to,

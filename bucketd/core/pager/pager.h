@@ -123,7 +123,7 @@ bool pager_is_full(const struct pager *pager);
 /* Returns a view with the needed bytes, unless the file ends before. The view lies in `scratch`, or
  * lives until the attempt ends. Fails with ERR_AGAIN after a miss, or with an error of the disk. */
 enum err pager_read(struct pager *pager, const struct page_request *request, struct buf *scratch,
-                    struct page_view *ret_view) MUST_CHECK;
+                    struct page_view *ret_view);
 /* Adds these bytes to the round trip that a miss has already caused. */
 void pager_prefetch(struct pager *pager, const struct page_request *request);
 

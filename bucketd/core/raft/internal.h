@@ -297,7 +297,7 @@ void raft_remember(struct raft *raft);
 /* --- roles.c --- */
 /* Adopts a higher term, as a follower without a leader. False: the log takes no record now, and the
  * message that brought the term is dropped. */
-bool raft_adopt_term(struct raft *raft, uint64_t term) MUST_CHECK;
+[[nodiscard]] bool raft_adopt_term(struct raft *raft, uint64_t term);
 void raft_become_follower(struct raft *raft, uint32_t leader);
 void raft_become_leader(struct raft *raft);
 /* Leading: writes the entry of this term that commits the older ones with it, as soon as the log

@@ -7,8 +7,8 @@
 void aside_log(struct env *env, const char *why);
 /* Removes the log, and all that were set aside. No job may run. A crash leaves all of the log or
  * nothing of it. */
-enum err aside_remove_all(struct disk *disk) MUST_CHECK;
+enum err aside_remove_all(struct disk *disk);
 /* Removes those that were set aside. ERR_AGAIN: there are some, and `may` is false. */
-enum err aside_remove_logs(struct disk *disk, bool may) MUST_CHECK;
+enum err aside_remove_logs(struct disk *disk, bool may);
 /* At a start: keeps the newest few of them and removes the others. */
-enum err aside_prune(struct disk *disk) MUST_CHECK;
+enum err aside_prune(struct disk *disk);

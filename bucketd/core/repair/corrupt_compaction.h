@@ -34,10 +34,10 @@ struct corrupt_compaction;
 
 /* All three functions run in jobs. */
 enum err corrupt_compaction_open(const struct corrupt_compaction_task *task, struct disk *disk,
-                                 struct corrupt_compaction **ret_corrupt) MUST_CHECK;
+                                 struct corrupt_compaction **ret_corrupt);
 /* Works on the next few megabytes, and returns the pass and the bytes read and written. Returns
  * ERR_CORRUPT if the index is needed but missing, is damaged too, or isn't that of this file. */
 enum err corrupt_compaction_piece(struct corrupt_compaction *compaction,
-                                  enum corrupt_pass *ret_pass, uint64_t *ret_bytes) MUST_CHECK;
+                                  enum corrupt_pass *ret_pass, uint64_t *ret_bytes);
 /* Accepts NULL. */
 void corrupt_compaction_free(struct corrupt_compaction *compaction);

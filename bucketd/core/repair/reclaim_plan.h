@@ -11,4 +11,4 @@ bool reclaim_plan_next_version(struct reclaim *reclaim);
 /* Moves to the segment's next stream, and adds its leading versions that are erased or trimmed.
  * ERR_NOTFOUND: the plan is complete. ERR_AGAIN: the pager must read first, and the caller restores
  * the cursor. Any other error fails the segment. */
-enum err reclaim_plan_next_stream(struct reclaim *reclaim) MUST_CHECK;
+enum err reclaim_plan_next_stream(struct reclaim *reclaim);

@@ -42,28 +42,28 @@ void rewrite_start_take(struct rewrite_start *start, const struct wal_config *co
 /* Makes the file. `index`: taken, may be NULL. */
 enum err rewrite_begin(struct rewrite *rewrite, struct disk *disk, const struct wal_config *config,
                        const struct rewrite_start *start, uint64_t commit_idx,
-                       struct index *index) MUST_CHECK;
+                       struct index *index);
 /* An entry as it travels, from whichever log. ERR_CORRUPT: it doesn't follow, or isn't whole; then
  * nothing has changed. */
-enum err rewrite_add(struct rewrite *rewrite, struct span entry) MUST_CHECK;
+enum err rewrite_add(struct rewrite *rewrite, struct span entry);
 /* The records of a transaction of this bucket, as another log stores them: they get the next idx,
  * and their chain from this log. ERR_CORRUPT: its sequence doesn't follow. */
-enum err rewrite_add_records(struct rewrite *rewrite, struct span records) MUST_CHECK;
+enum err rewrite_add_records(struct rewrite *rewrite, struct span records);
 /* A new entry that isn't a transaction; body: what stands behind its term (format.h). */
 enum err rewrite_add_short(struct rewrite *rewrite, enum entry_kind kind, uint64_t term,
-                           struct span body) MUST_CHECK;
+                           struct span body);
 /* Writes what was added to the file, without a sync. */
-enum err rewrite_flush(struct rewrite *rewrite) MUST_CHECK;
+enum err rewrite_flush(struct rewrite *rewrite);
 /* Puts what was added on the disk. */
-enum err rewrite_sync(struct rewrite *rewrite) MUST_CHECK;
+enum err rewrite_sync(struct rewrite *rewrite);
 /* Completes a segment that another one follows. */
-enum err rewrite_seal(struct rewrite *rewrite) MUST_CHECK;
+enum err rewrite_seal(struct rewrite *rewrite);
 /* Completes the newest segment: with this term and vote. */
-enum err rewrite_end(struct rewrite *rewrite, uint64_t term, uint64_t voted_for) MUST_CHECK;
+enum err rewrite_end(struct rewrite *rewrite, uint64_t term, uint64_t voted_for);
 /* The file, complete and synced, takes the old one's place. */
-enum err rewrite_publish(struct rewrite *rewrite) MUST_CHECK;
+enum err rewrite_publish(struct rewrite *rewrite);
 /* The same for a sealed one, whose index files are removed before. Hands over the new index. */
-enum err rewrite_exchange(struct rewrite *rewrite, struct index **ret_index) MUST_CHECK;
+enum err rewrite_exchange(struct rewrite *rewrite, struct index **ret_index);
 void rewrite_release(struct rewrite *rewrite);
 /* Removes what a crash has left. */
-enum err rewrite_remove(struct disk *disk) MUST_CHECK;
+enum err rewrite_remove(struct disk *disk);

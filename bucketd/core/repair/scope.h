@@ -35,6 +35,6 @@ void scope_release(struct scope *scope);
 
 bool scope_is_known(const struct scope *scope);
 /* Makes one lookup, in an attempt of the pager. The only error is ERR_AGAIN. */
-enum err scope_step(struct scope *scope, struct segments *segments) MUST_CHECK;
+enum err scope_step(struct scope *scope, struct segments *segments);
 /* The scope must be known. */
 bool scope_has(const struct scope *scope, uint64_t segment);

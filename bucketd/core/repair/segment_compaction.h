@@ -48,8 +48,7 @@ struct segment_compaction {
 
 /* Works on the next few megabytes, in a job. Returns ERR_CORRUPT or ERR_NOTFOUND if the old file
  * isn't whole. */
-enum err segment_compaction_piece(struct segment_compaction *compaction,
-                                  struct disk *disk) MUST_CHECK;
+enum err segment_compaction_piece(struct segment_compaction *compaction, struct disk *disk);
 /* Leaves the struct zeroed. After an exchange this takes long, because it frees the old file's
  * blocks. */
 void segment_compaction_release(struct segment_compaction *compaction);

@@ -148,9 +148,8 @@ static void remove_empty_dir(struct disk *disk)
         (void)disk->ops->unlink(disk, REWRITE_DIR);
 }
 
-static void count_name(void *ctx, const char *name)
+static void count_name(void *ctx, const char *)
 {
-    (void)name;
     ++*(uint64_t *)ctx;
 }
 

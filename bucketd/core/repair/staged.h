@@ -11,11 +11,11 @@
 #define REWRITE_DIR "repair"
 
 /* The new data and index files must be in REWRITE_DIR, complete and synced. */
-enum err staged_exchange(struct disk *disk, uint64_t segment, bool has_terms) MUST_CHECK;
+enum err staged_exchange(struct disk *disk, uint64_t segment, bool has_terms);
 /* Completes or undoes the exchanges that a crash has interrupted in the segments below `end`. A
  * start calls this. */
-enum err staged_recover(struct disk *disk, uint64_t end) MUST_CHECK;
+enum err staged_recover(struct disk *disk, uint64_t end);
 /* Removes a segment's staged files. Call it before the segment is replaced in another way. */
-enum err staged_drop(struct disk *disk, uint64_t segment) MUST_CHECK;
+enum err staged_drop(struct disk *disk, uint64_t segment);
 /* Removes all index files and a stray data.new from a sealed segment's directory, durably. */
-enum err staged_remove_index(struct disk *disk, const char *dir) MUST_CHECK;
+enum err staged_remove_index(struct disk *disk, const char *dir);

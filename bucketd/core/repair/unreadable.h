@@ -23,7 +23,7 @@ void unreadable_add(struct unreadable *unreadable, uint64_t from, uint64_t to);
 /* Looks up the events of all stretches in the index. `whole` is how many events the index must have
  * outside the stretches. Any other count means that the index isn't this file's: ERR_CORRUPT. */
 enum err unreadable_name(struct unreadable *unreadable, struct index *index,
-                         const struct wal_config *config, uint64_t whole) MUST_CHECK;
+                         const struct wal_config *config, uint64_t whole);
 
 /* Overwrites the planned events in `bytes`, a copy of one stretch, with zeros. Their ids stay. */
 void unreadable_erase(const struct unreadable *unreadable, const struct erasures *plan,
@@ -33,4 +33,4 @@ void unreadable_erase(const struct unreadable *unreadable, const struct erasures
  * recovered, because without the id a retry of its append would be stored again. */
 enum err unreadable_index(const struct unreadable *unreadable, const struct erasures *plan,
                           struct index *old, struct span bytes, struct moved place,
-                          struct index *index) MUST_CHECK;
+                          struct index *index);

@@ -22,8 +22,7 @@ void run_erasures_clear(struct run_erasures *batch);
 
 /* Writes `stamp` (see run_stamp_of) durably into the header of each file that has copies of events.
  * Call it once they have lost all erased content. A start drops a file with another stamp. */
-enum err run_erase_stamp(struct disk *disk, uint32_t stamp) MUST_CHECK;
+enum err run_erase_stamp(struct disk *disk, uint32_t stamp);
 /* Removes the content of the batch's events from the file, durably. After an error the file must be
  * removed, because its content is unknown. */
-enum err run_erase(struct disk *disk, const struct run_file *file,
-                   struct run_erasures *batch) MUST_CHECK;
+enum err run_erase(struct disk *disk, const struct run_file *file, struct run_erasures *batch);

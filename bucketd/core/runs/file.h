@@ -26,7 +26,7 @@ void run_file_path(const struct run_header *header, char path[static RUN_PATH_LE
 bool run_file_is_name(const char *name);
 /* Makes the path for a name in RUNS_DIR. Returns false if no complete file of a run can have that
  * name. */
-bool run_file_path_of_name(const char *name, char path[static RUN_PATH_LEN]) MUST_CHECK;
+[[nodiscard]] bool run_file_path_of_name(const char *name, char path[static RUN_PATH_LEN]);
 /* Returns the sum of run_edition_family over the segments from..to - 1. A segment without a header
  * counts as 0. */
 uint32_t run_edition_families(struct disk *disk, const struct run_id *id, uint64_t from,
@@ -40,19 +40,18 @@ static inline uint64_t run_file_bytes(const struct run_file *file)
 
 /* Reads and verifies the header and the pages' first hashes, and keeps no file open. The caller
  * must check that header.id belongs to its log. */
-enum err run_file_open(struct disk *disk, const char *path, struct run_file **ret_file) MUST_CHECK;
+enum err run_file_open(struct disk *disk, const char *path, struct run_file **ret_file);
 /* None of the file's pages may still be in the index cache. */
 void run_file_free(struct run_file *file);
 
 /* Finds the only page that can have this hash. Returns false if none can. */
 bool run_file_find_page(const struct run_file *file, uint32_t hash, uint32_t *ret_number);
 enum err run_file_read_page(struct disk *disk, struct file *handle, const struct run_file *file,
-                            uint32_t number, struct run_page *page) MUST_CHECK;
+                            uint32_t number, struct run_page *page);
 bool run_page_find(const struct run_page *page, uint32_t hash, struct run_slot *ret_slot);
 /* Appends the slot to `out`. *ret_records is a view of the bytes after its CRC. */
 enum err run_file_read_slot(struct disk *disk, struct file *handle, const struct run_file *file,
-                            struct run_slot slot, struct buf *out,
-                            struct span *ret_records) MUST_CHECK;
+                            struct run_slot slot, struct buf *out, struct span *ret_records);
 /* Puts the CRC into a slot's bytes. */
 void run_slot_seal(uint32_t base, struct run_slot slot, uint8_t *bytes);
 
@@ -76,10 +75,10 @@ void run_reader_begin(struct run_reader *reader, const struct run_file *file, ui
 /* The stream record is a view that lives until the next call. Returns ERR_NOTFOUND at the file's
  * end, and ERR_CORRUPT if the file is missing. */
 enum err run_reader_next(struct run_reader *reader, struct disk *disk,
-                         struct stream_record *ret_record) MUST_CHECK;
+                         struct stream_record *ret_record);
 void run_reader_release(struct run_reader *reader);
 
 /* Verifies about `bytes` of slots from *hash on. Sets *hash to where the next call continues, which
  * is header.hash_end at the file's end. */
 enum err run_file_check(struct disk *disk, const struct run_file *file, uint64_t bytes,
-                        uint64_t *hash) MUST_CHECK;
+                        uint64_t *hash);

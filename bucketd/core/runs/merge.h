@@ -45,4 +45,4 @@ struct run_merge *run_merge_new(const struct runs *runs, const struct run_settin
 void run_merge_free(struct run_merge *merge);
 /* Merges about `bytes` of the inputs, in a job. Sets merge->file if that completes the file.
  * Returns ERR_AGAIN if the merge was cancelled. No piece may follow an error. */
-enum err run_merge_piece(struct run_merge *merge, struct disk *disk, uint64_t bytes) MUST_CHECK;
+enum err run_merge_piece(struct run_merge *merge, struct disk *disk, uint64_t bytes);

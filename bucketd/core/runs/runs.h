@@ -109,7 +109,7 @@ bool runs_open(struct runs *runs, bool are_wanted, bool has_copies);
  * once it does. */
 void runs_check_families(struct runs *runs);
 /* Removes all files of runs that aren't in the list, durably. It runs in a job. */
-enum err runs_sweep(const struct runs *runs, struct disk *disk) MUST_CHECK;
+enum err runs_sweep(const struct runs *runs, struct disk *disk);
 
 /* Returns the first segment that no complete run covers. */
 static inline uint64_t runs_end(const struct runs *runs)
@@ -175,10 +175,9 @@ void runs_begin_search(struct runs *runs, struct run_search *search, uint32_t pa
  * runs that may have it. ERR_CHANGED means that a run is corrupt, so the caller must ask the
  * segments. */
 enum err runs_search(struct runs *runs, struct run_search *search, uint64_t version,
-                     const struct run_hit **ret_hit) MUST_CHECK;
+                     const struct run_hit **ret_hit);
 /* Fills in the search's items. It returns ERR_CHANGED as runs_search does. */
-enum err runs_unpack(struct runs *runs, struct run_search *search,
-                     const struct run_hit *hit) MUST_CHECK;
+enum err runs_unpack(struct runs *runs, struct run_search *search, const struct run_hit *hit);
 void run_search_release(struct run_search *search);
 
 /* Finds where a stream ends, like segments_find_stream over the whole log, but asks the runs for
@@ -186,7 +185,7 @@ void run_search_release(struct run_search *search);
  * no events and begins at the stream's next version. */
 #define RUNS_NO_PART UINT32_MAX
 enum err runs_find_stream(struct runs *runs, uint32_t partition, struct span stream,
-                          uint32_t *ret_i, struct index_stream *ret_stream, bool *holed) MUST_CHECK;
+                          uint32_t *ret_i, struct index_stream *ret_stream, bool *holed);
 static inline struct index_stream runs_stream_of(const struct stream_record *record)
 {
     return (struct index_stream){.partition_key = record->partition_key,

@@ -32,6 +32,5 @@ struct sorter {
 /* The stream record is unpacked, and lives until the next call. Returns ERR_NOTFOUND at the
  * segment's end, ERR_CORRUPT if its index can't be read, and ERR_AGAIN if the merge was
  * cancelled. */
-enum err sorter_next(struct sorter *sorter, struct disk *disk,
-                     struct stream_record *ret_record) MUST_CHECK;
+enum err sorter_next(struct sorter *sorter, struct disk *disk, struct stream_record *ret_record);
 void sorter_release(struct sorter *sorter);

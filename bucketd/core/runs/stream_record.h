@@ -43,10 +43,10 @@ static inline bool stream_record_is_end(struct span slot)
 
 /* Takes the next stream record off the bytes of a slot, as a view of them. Returns ERR_NOTFOUND at
  * the slot's end, or ERR_CORRUPT. */
-enum err stream_record_read(struct span *slot, struct stream_record *ret_record) MUST_CHECK;
+enum err stream_record_read(struct span *slot, struct stream_record *ret_record);
 /* Appends the stream record's items to `out`, and makes `stored` a view of them. Returns
  * ERR_CORRUPT unless they are `count` whole items. */
-enum err stream_record_unpack(struct stream_record *record, struct buf *out) MUST_CHECK;
+enum err stream_record_unpack(struct stream_record *record, struct buf *out);
 /* Keeps the newest items of an unpacked stream record that fit both limits. */
 void stream_record_keep(struct stream_record *record, uint64_t count, size_t bytes);
 /* Compresses an unpacked stream record if that pays. `stored` is then a view of `block`. Unless

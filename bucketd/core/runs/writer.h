@@ -20,14 +20,14 @@ struct run_writer {
     struct buf entries; /* struct run_entry for each slot, for the directory */
 };
 
-enum err run_writer_open(struct run_writer *writer, struct disk *disk) MUST_CHECK;
+enum err run_writer_open(struct run_writer *writer, struct disk *disk);
 /* An unfinished file stays on the disk, until runs_sweep removes it. */
 void run_writer_release(struct run_writer *writer);
 
 /* Adds an unpacked stream record. Hashes must not descend. `known` is as for
  * stream_record_compress. Returns ERR_FULL if too many streams have this hash. */
 enum err run_writer_add(struct run_writer *writer, uint32_t hash, struct stream_record record,
-                        struct span known, bool compresses) MUST_CHECK;
+                        struct span known, bool compresses);
 /* Adds a stream record of another run's file as it is stored, without unpacking it. It must be the
  * only stream record of its hash. */
 void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct stream_record *record);
@@ -35,7 +35,7 @@ void run_writer_copy(struct run_writer *writer, uint32_t hash, const struct stre
  * hashes. */
 bool run_writer_is_full(const struct run_writer *writer, uint64_t file_bytes);
 /* Writes the buffered slots, without a sync. Call it between two hashes. */
-enum err run_writer_flush(struct run_writer *writer) MUST_CHECK;
+enum err run_writer_flush(struct run_writer *writer);
 /* Completes the file, which covers the hashes below hash_end. */
 enum err run_writer_finish(struct run_writer *writer, uint64_t hash_end,
-                           struct run_file **ret_file) MUST_CHECK;
+                           struct run_file **ret_file);

@@ -53,10 +53,8 @@ static void jump(struct scans *scans, struct source *source, uint32_t part, uint
 
 /* --- struct source_ops (source.h) --- */
 
-static enum err seek(struct scans *scans, struct fetcher *fetcher, struct source *source,
-                     uint64_t count)
+static enum err seek(struct scans *scans, struct fetcher *, struct source *source, uint64_t count)
 {
-    (void)fetcher;
     source->cursor.at = source->cursor.count = 0;
     source->cursor.valid = source->cursor.valid && !merged_is_empty(scans);
     const enum err err = source->cursor.valid ? ERR_OK : open_merge(scans, source);

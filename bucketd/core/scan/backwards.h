@@ -39,5 +39,4 @@ struct backwards_event {
 };
 /* Finds the last event at or before a number, in whichever segment, without reading it. Returns
  * ERR_NOTFOUND if there is none, or an error of source.h. */
-enum err backwards_find(struct scans *scans, uint64_t number,
-                        struct backwards_event *ret_found) MUST_CHECK;
+enum err backwards_find(struct scans *scans, uint64_t number, struct backwards_event *ret_found);

@@ -13,4 +13,4 @@ struct id_query {
 /* ERR_NOTFOUND: the event was never stored. ERR_CORRUPT: it can't be read, or may lie in a corrupt
  * stretch. ERR_AGAIN: the pager must read first. */
 enum err by_id_find(struct scans *scans, struct fetcher *fetcher, struct id_query query,
-                    struct event_view *ret_event) MUST_CHECK;
+                    struct event_view *ret_event);

@@ -61,4 +61,4 @@ static inline void candidates_set_bound(struct candidates *candidates, struct lo
  * ERR_CHANGED: an index was rebuilt, so parts may have moved. The other errors are those of
  * source.h. */
 enum err candidates_find(struct scans *scans, struct candidates *candidates,
-                         struct candidate_search *search) MUST_CHECK;
+                         struct candidate_search *search);

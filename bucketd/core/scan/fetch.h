@@ -35,19 +35,19 @@ void fetcher_release(struct fetcher *fetcher);
  * compaction has removed it. The view is valid until the next fetch. ERR_AGAIN: the pager must read
  * first. ERR_CORRUPT: the bytes are corrupt. */
 enum err fetch_event(struct scans *scans, struct fetcher *fetcher, struct event_address place,
-                     struct event_view *ret_event) MUST_CHECK;
+                     struct event_view *ret_event);
 /* Works as fetch_event, but without a source. `count` is how many events may be wanted from this
  * one on, in the order of the log. */
 enum err fetch_alone(struct scans *scans, struct fetcher *fetcher, struct event_address place,
-                     uint64_t count, struct event_view *ret_event) MUST_CHECK;
+                     uint64_t count, struct event_view *ret_event);
 /* Reads this many bytes of the log from this place on, if they are in the file. fetch_event then
  * needs no read for the events among them. The errors are those of fetch_event. */
 enum err fetch_window(struct scans *scans, struct fetcher *fetcher, struct event_address place,
-                      uint32_t bytes) MUST_CHECK;
+                      uint32_t bytes);
 /* Works as fetch_event, but on a sorted run's copy of the record, whose checksum the caller has
  * verified. Returns ERR_CORRUPT if it can't be decoded. */
 enum err fetch_copy(struct scans *scans, struct fetcher *fetcher, struct span record,
-                    struct event_view *ret_event) MUST_CHECK;
+                    struct event_view *ret_event);
 /* Announces the offsets in the source's cursor to the pager, after a seek. */
 void fetch_expect(struct scans *scans, struct fetcher *fetcher);
 /* Adds the source's next events to the round trip that an ERR_AGAIN has just started. */
@@ -56,4 +56,4 @@ void fetch_ahead(struct scans *scans, struct fetcher *fetcher);
 void fetch_alone_ahead(struct scans *scans, struct event_address place, uint64_t count);
 /* Reads a stretch of a data file, and blocks meanwhile. Gives fewer bytes if the file ends. */
 enum err fetch_read(struct disk *disk, uint64_t segment, uint64_t offset, size_t len,
-                    struct buf *bytes) MUST_CHECK;
+                    struct buf *bytes);

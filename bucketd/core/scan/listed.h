@@ -26,17 +26,15 @@ static inline bool listed_holds_at(const struct source *source)
 
 /* The next three functions do the work of the members of struct source_ops with the same names. */
 enum err listed_seek(struct scans *scans, const struct listing *listing, struct fetcher *fetcher,
-                     struct source *source, uint64_t count) MUST_CHECK;
+                     struct source *source, uint64_t count);
 uint64_t listed_last_neighbour(struct scans *scans, const struct listing *listing,
                                const struct source *source, uint64_t count, uint32_t event_bytes);
 enum err listed_skip_to_names(struct scans *scans, const struct listing *listing,
-                              struct source *source, const struct span *names,
-                              uint32_t name_count) MUST_CHECK;
+                              struct source *source, const struct span *names, uint32_t name_count);
 
 /* Fetches the current event. If the pager must read, the next events join the same round trip. */
-static inline MUST_CHECK enum err listed_fetch(struct scans *scans, struct fetcher *fetcher,
-                                               const struct source *source,
-                                               struct event_view *ret_event)
+static inline enum err listed_fetch(struct scans *scans, struct fetcher *fetcher,
+                                    const struct source *source, struct event_view *ret_event)
 {
     const enum err err = fetch_event(scans, fetcher, source_place(scans, source), ret_event);
     if (err == ERR_AGAIN)
@@ -46,5 +44,4 @@ static inline MUST_CHECK enum err listed_fetch(struct scans *scans, struct fetch
 
 /* Finds the number of the first event in the cursor's part that lies at or after an offset. */
 enum err listed_number_at(struct scans *scans, const struct listing *listing,
-                          const struct source *source, uint64_t offset,
-                          uint64_t *ret_number) MUST_CHECK;
+                          const struct source *source, uint64_t offset, uint64_t *ret_number);

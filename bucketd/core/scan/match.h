@@ -37,4 +37,4 @@ struct match_request {
  *
  * `reader` must be idle. The search uses its buffers. */
 enum err match_find(struct scans *scans, struct reader *reader, const struct match_request *request,
-                    struct match_budget *budget, uint64_t *ret_sequence) MUST_CHECK;
+                    struct match_budget *budget, uint64_t *ret_sequence);

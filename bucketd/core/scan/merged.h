@@ -18,7 +18,7 @@ struct merged_event {
 /* Begins a merge of the part's events from the offset on, or with `reverse` of those before it.
  * ERR_CHANGED: the part's index was rebuilt, so parts may have moved. The other errors are those of
  * source.h. */
-enum err merged_begin(struct scans *scans, uint32_t part, uint64_t offset, bool reverse) MUST_CHECK;
+enum err merged_begin(struct scans *scans, uint32_t part, uint64_t offset, bool reverse);
 bool merged_is_empty(const struct scans *scans);
 /* Returns the merge's next event. The merge must not be empty. */
 struct merged_event merged_first(const struct scans *scans, bool reverse);

@@ -20,13 +20,13 @@ void old_release(struct old_events *old);
 /* Works as a source's seek, and also prepares the fetcher. ERR_NOTFOUND: the range has no further
  * old event. ERR_CHANGED: the caller must call it again. */
 enum err old_seek(struct scans *scans, struct old_events *old, struct fetcher *fetcher,
-                  struct source *source) MUST_CHECK;
+                  struct source *source);
 /* Returns ERR_CORRUPT unless the fetched event is the source's current one. */
 enum err old_check(struct old_events *old, const struct source *source,
-                   const struct event_view *event) MUST_CHECK;
+                   const struct event_view *event);
 /* Works as a source's skip_to_names, within the partition of the current event. */
 enum err old_skip_to_names(struct scans *scans, struct old_events *old, struct source *source,
-                           const struct span *names, uint32_t name_count) MUST_CHECK;
+                           const struct span *names, uint32_t name_count);
 /* Works as a source's skip_to_place, within the partition of the current event. */
 enum err old_skip(struct scans *scans, struct old_events *old, struct source *source,
-                  const struct log_place *place) MUST_CHECK;
+                  const struct log_place *place);

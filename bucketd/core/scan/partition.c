@@ -31,9 +31,8 @@ enum err partition_seek(struct scans *scans, struct source *source)
 
 /* Moves the cursor to the part with the current sequence. A backward scan from beyond the watermark
  * begins at the last visible event. */
-static enum err find_sequence(struct scans *scans, struct fetcher *fetcher, struct source *source)
+static enum err find_sequence(struct scans *scans, struct fetcher *, struct source *source)
 {
-    (void)fetcher;
     if (source->at >= source->watermark) {
         if (source->end_unknown) {
             source->cursor.valid = false;
@@ -104,16 +103,14 @@ static enum err read_event(struct scans *scans, struct fetcher *fetcher, struct 
 
 /* The read ignores `count`, because a client that reads one chunk of a partition is likely to ask
  * for the next one. */
-static uint64_t last_neighbour(struct scans *scans, const struct source *source, uint64_t count,
+static uint64_t last_neighbour(struct scans *scans, const struct source *source, uint64_t,
                                uint32_t event_bytes)
 {
-    (void)count;
     return listed_last_neighbour(scans, &listing, source, UINT64_MAX, event_bytes);
 }
 
-static bool is_visible(const struct scans *scans, const struct source *source)
+static bool is_visible(const struct scans *, const struct source *source)
 {
-    (void)scans;
     return source->at < source->watermark;
 }
 
@@ -144,10 +141,9 @@ static enum err skip_to_place(struct scans *scans, struct source *source,
     return err;
 }
 
-static bool skip_to_event(struct scans *scans, struct source *source,
-                          const struct event_view *event, struct log_place place)
+static bool skip_to_event(struct scans *, struct source *source, const struct event_view *event,
+                          struct log_place place)
 {
-    (void)scans;
     if (event->partition != source->partition || event->sequence >= source->watermark ||
         !source_has_left(source, event->sequence))
         return false;

@@ -18,4 +18,4 @@ static inline struct source source_of_sequence(uint32_t partition, uint64_t sequ
 }
 
 /* Seeks the source's current event, for callers that use no reader. */
-enum err partition_seek(struct scans *scans, struct source *source) MUST_CHECK;
+enum err partition_seek(struct scans *scans, struct source *source);

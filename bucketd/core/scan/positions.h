@@ -21,13 +21,13 @@ void positions_set_range(struct position_range *range, struct source *source, ui
                          uint64_t to);
 /* Moves the source to the range's first event. The errors are those of source.h. */
 enum err positions_begin(struct scans *scans, struct position_range *range, struct source *source,
-                         struct fetcher *fetcher) MUST_CHECK;
+                         struct fetcher *fetcher);
 
 /* Checks the event that was just read against the range. ERR_NOTFOUND: it is beyond the range.
  * ERR_CHANGED: it is before the range, which can happen near corruption, and the source has moved
  * on. */
 enum err positions_arrive(struct position_range *range, struct source *source,
-                          const struct event_view *event) MUST_CHECK;
+                          const struct event_view *event);
 
 /* How far a scan has come. */
 struct position_reached {
@@ -39,4 +39,4 @@ struct position_reached {
  * stands at a further event. The errors are those of source.h. */
 enum err positions_end(struct scans *scans, const struct position_range *range,
                        const struct source *source, struct fetcher *fetcher,
-                       struct position_reached *reached) MUST_CHECK;
+                       struct position_reached *reached);

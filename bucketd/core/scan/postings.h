@@ -21,11 +21,11 @@ uint32_t postings_partition(const struct scans *scans, uint32_t slot);
 
 /* Opens the list of a slot in a part, and sets `at` to its first event at or after the offset. */
 enum err postings_find(struct scans *scans, uint32_t part, uint32_t slot, uint64_t offset,
-                       struct postings *ret_list) MUST_CHECK;
+                       struct postings *ret_list);
 
 /* Returns the offset of the list's i-th event. */
-static inline MUST_CHECK enum err postings_offset(const struct postings *list, uint32_t i,
-                                                  uint32_t *ret_offset)
+static inline enum err postings_offset(const struct postings *list, uint32_t i,
+                                       uint32_t *ret_offset)
 {
     return index_partition_position(list->index, &list->events, i, ret_offset);
 }
@@ -40,6 +40,6 @@ bool postings_rebuilds(struct scans *scans, uint32_t part, enum err err);
 /* Finds the sequence of the partition's first event at or after an offset of a part. The result is
  * never too low, but after a corrupt stretch it may be too high. */
 enum err postings_next_sequence(struct scans *scans, uint32_t part, uint32_t slot, uint64_t offset,
-                                bool end_unknown, uint64_t *ret_sequence) MUST_CHECK;
+                                bool end_unknown, uint64_t *ret_sequence);
 /* Returns ERR_OK if no event is missing between this part and the one before, else ERR_CORRUPT. */
-enum err postings_check_seam(struct scans *scans, uint32_t part, bool end_unknown) MUST_CHECK;
+enum err postings_check_seam(struct scans *scans, uint32_t part, bool end_unknown);

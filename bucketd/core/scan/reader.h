@@ -100,8 +100,7 @@ void reader_leave(struct scans *scans, struct reader *reader, enum err err);
 /* Returns the next wanted event below the watermark. Its view is valid until the next call.
  * ERR_NOTFOUND: there is none. ERR_FULL: the chunk is complete, and the source stands at a further
  * event. The other errors are those of source.h. */
-enum err reader_next(struct scans *scans, struct reader *reader,
-                     struct event_view *ret_event) MUST_CHECK;
+enum err reader_next(struct scans *scans, struct reader *reader, struct event_view *ret_event);
 
 /* Tests and simulators call these between steps (invariants.c). The first asserts the invariants of
  * scan.h, and the second those of a reader whose chunk has begun. */
@@ -111,12 +110,11 @@ void reader_check_invariants(const struct reader *reader);
 /* The next three functions read single events, even uncommitted ones. Outside a step, they
  * block. */
 /* Reads the event with the source's number, or returns ERR_NOTFOUND. */
-enum err reader_read(struct scans *scans, struct reader *reader,
-                     struct event_view *ret_event) MUST_CHECK;
+enum err reader_read(struct scans *scans, struct reader *reader, struct event_view *ret_event);
 /* Reads the event with this id. If it is stored, its position is above `after`; 0 says nothing.
  * `count` is how many events the caller may want from it on, in the order of the log. */
 enum err reader_find(struct scans *scans, struct reader *reader, const struct uuid *event_id,
-                     uint64_t after, uint64_t count, struct event_view *ret_event) MUST_CHECK;
+                     uint64_t after, uint64_t count, struct event_view *ret_event);
 /* Reads the first event of a segment, or returns ERR_NOTFOUND if it has none. */
 enum err reader_read_first(struct scans *scans, struct reader *reader, uint64_t segment,
-                           struct event_view *ret_event) MUST_CHECK;
+                           struct event_view *ret_event);

@@ -9,7 +9,7 @@
  * (see the next two functions). The bracket may hold seek points from an earlier search for any
  * position. ERR_AGAIN: the bracket keeps what was learnt. ERR_CHANGED: an index was rebuilt, so
  * parts may have moved, and the caller must search again. */
-enum err seek_position(struct scans *scans, uint64_t position, struct bracket *bracket) MUST_CHECK;
+enum err seek_position(struct scans *scans, uint64_t position, struct bracket *bracket);
 
 /* The next two functions return true if that side is exact: its position is adjacent or equal, so
  * no event lies between it and the position, not even a corrupt one. */
@@ -31,7 +31,7 @@ static inline bool seek_starts_below(const struct bracket *bracket, uint64_t pos
 
 /* Reads one event, and returns its seek point. */
 enum err seek_probe(struct scans *scans, uint32_t part, uint32_t offset,
-                    struct seek_point *ret_seek_point) MUST_CHECK;
+                    struct seek_point *ret_seek_point);
 /* Caches the seek point for later searches. Its event must be committed, and store a position. */
 void seek_remember(struct scans *scans, struct seek_point point);
 /* Asserts that the cached seek points are of committed events, and in the order of the log. */

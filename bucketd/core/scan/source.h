@@ -193,4 +193,4 @@ void source_set_event(struct source *source, uint64_t number, struct log_place p
  * offset *ret_limit has one of these names (see stretches_next). ERR_NOTFOUND: the current event
  * may have one. */
 enum err source_find_names(struct scans *scans, struct source *source, const struct span *names,
-                           uint32_t name_count, uint64_t *ret_limit) MUST_CHECK;
+                           uint32_t name_count, uint64_t *ret_limit);

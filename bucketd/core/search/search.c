@@ -52,9 +52,8 @@ static uint64_t thousandths_before(const struct events *events, uint64_t number)
 static void search_end(struct searches *searches, struct search *search);
 
 /* Nothing is to do, because search_turn polls the reader. */
-static void resume(void *ctx)
+static void resume(void *)
 {
-    (void)ctx;
 }
 
 static bool is_waiting(const struct searches *searches)

@@ -27,7 +27,7 @@ struct search_filter {
 
 /* Returns ERR_INVALID for a request that no netd sends. The filter must be released even then. */
 enum err search_filter_init(struct search_filter *filter, const struct msg_find_req *req,
-                            uint64_t hash_seed) MUST_CHECK;
+                            uint64_t hash_seed);
 void search_filter_release(struct search_filter *filter);
 /* Whether the answer has no room for more. */
 bool search_filter_is_full(const struct search_filter *filter);

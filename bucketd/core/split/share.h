@@ -51,11 +51,11 @@ struct share {
 void share_release(struct share *share);
 /* Writes the child's share of the parent's next entry, as entries of `term`. ERR_CORRUPT: the entry
  * is malformed. ERR_INVALID: it belongs in no single child. Other errors are the log's. */
-enum err share_entry(struct share *share, const struct wal_entry *entry, uint64_t term) MUST_CHECK;
+enum err share_entry(struct share *share, const struct wal_entry *entry, uint64_t term);
 /* Whether the entry is an erasure, or shows that the parent may have inherited one. */
 bool share_is_heritage(const struct wal_entry *entry);
 /* Follows share_entry for such an entry, and marks the child's entries so far as ones that it
  * concerns. A split needs no such marks, because its CHANGE_COPIED has the same effect. */
-enum err share_mark_heritage(struct share *share, uint64_t term) MUST_CHECK;
+enum err share_mark_heritage(struct share *share, uint64_t term);
 /* Returns the most bytes that share_entry writes for this entry. */
 uint64_t share_bound(const struct wal_entry *entry);

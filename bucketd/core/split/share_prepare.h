@@ -6,5 +6,5 @@
 
 /* Appends the body of a prepare with only those keys and acknowledgements that lie in the child's
  * partitions, or nothing if none does. Returns false if the prepare is malformed. */
-bool share_prepare(const struct prepare *prepare, const struct wal_config *child,
-                   struct buf *out) MUST_CHECK;
+[[nodiscard]] bool share_prepare(const struct prepare *prepare, const struct wal_config *child,
+                                 struct buf *out);

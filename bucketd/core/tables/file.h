@@ -18,7 +18,7 @@ struct table_file {
 const char *table_kind_name(enum table_kind kind);
 void table_path(const struct table_id *id, char path[static TABLE_PATH_LEN]);
 /* Makes the path of a name in TABLES_DIR. Returns false if no complete table can have that name. */
-bool table_path_of_name(const char *name, char path[static TABLE_PATH_LEN]) MUST_CHECK;
+[[nodiscard]] bool table_path_of_name(const char *name, char path[static TABLE_PATH_LEN]);
 uint32_t table_crc_base(const struct table_id *id);
 uint32_t table_header_crc(const struct table_header *header);
 uint32_t table_directory_crc(const struct table_file *file);
@@ -44,7 +44,7 @@ uint64_t table_file_bytes(const struct table_header *header);
 /* Reads the header and the directory, and the filter if it has at most filter_bytes_max. The caller
  * must compare the header's id with the expected one. */
 enum err table_file_open(struct disk *disk, const char *path, uint64_t filter_bytes_max,
-                         struct table_file *ret_file) MUST_CHECK;
+                         struct table_file *ret_file);
 /* The struct may also be zeroed. */
 void table_file_release(struct table_file *file);
 
@@ -56,7 +56,7 @@ bool table_file_may_have(const struct table_file *file, uint32_t hash);
 uint32_t table_file_pages_up_to(const struct table_file *file, uint64_t key);
 /* Reads pages, and verifies their CRCs. A missing file counts as corrupt. */
 enum err table_file_read(struct disk *disk, const struct table_file *file, uint32_t first,
-                         uint32_t count, struct table_page *pages) MUST_CHECK;
+                         uint32_t count, struct table_page *pages);
 
 /* Reads all pages of a file in their order, and keeps no file open in between. It also verifies
  * what lookups rely on: the order, the groups, the fences, the filter, and the number of
@@ -71,5 +71,5 @@ struct table_reader {
 
 /* Returns the next page, which is valid until the next call. ERR_NOTFOUND: the file has ended. */
 enum err table_reader_next(struct table_reader *reader, struct disk *disk,
-                           const struct table_page **ret_page) MUST_CHECK;
+                           const struct table_page **ret_page);
 void table_reader_release(struct table_reader *reader);

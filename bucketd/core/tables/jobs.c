@@ -170,9 +170,8 @@ static uint64_t drop_all(struct scheduler *scheduler)
     return bytes;
 }
 
-static void give_way(struct scheduler *scheduler, bool may_merge)
+static void give_way(struct scheduler *scheduler, bool)
 {
-    (void)may_merge;
     if (scheduler->work == NULL)
         forget_dropped(jobs_of(scheduler));
 }

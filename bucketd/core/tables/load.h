@@ -13,4 +13,4 @@ uint64_t table_hash_mask(const struct format_salt *salt);
  * table_entry, in ascending order and with `segment` 0. ERR_CORRUPT: a file is missing or
  * corrupt. */
 enum err table_load_segment(struct disk *disk, enum table_kind kind, const struct format_salt *salt,
-                            struct buf *entries, struct table_segment *ret_segment) MUST_CHECK;
+                            struct buf *entries, struct table_segment *ret_segment);

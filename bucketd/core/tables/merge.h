@@ -36,5 +36,5 @@ struct table_merge {
 /* Writes the next piece, of about this many bytes. After an error, or to give up, the caller
  * releases the merge and removes its file. Once is_complete is set, the caller may take
  * `output`. */
-enum err table_merge_piece(struct table_merge *merge, struct disk *disk, uint64_t bytes) MUST_CHECK;
+enum err table_merge_piece(struct table_merge *merge, struct disk *disk, uint64_t bytes);
 void table_merge_release(struct table_merge *merge);

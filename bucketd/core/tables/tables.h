@@ -91,7 +91,7 @@ struct table_hit {
  * there is no hit. ERR_AGAIN: the pager must read first. ERR_CHANGED: the table is corrupt and was
  * dropped, so the segments must be asked. */
 enum err tables_seek(struct tables *tables, struct lookup_table *table, uint64_t hash,
-                     uint32_t segment, bool backward, struct table_hit *ret_hit) MUST_CHECK;
+                     uint32_t segment, bool backward, struct table_hit *ret_hit);
 
 /* --- changes of the list; the files that they leave out stay until tables_sweep --- */
 
@@ -117,5 +117,4 @@ struct table_id tables_id_of(const struct tables *tables, struct table_range ran
 bool tables_open(struct tables *tables);
 /* Runs in a job. Durably removes the files of this kind that are neither in the list nor among
  * `kept`, a list of paths that ends with NULL. */
-enum err tables_sweep(const struct tables *tables, struct disk *disk,
-                      const char *const *kept) MUST_CHECK;
+enum err tables_sweep(const struct tables *tables, struct disk *disk, const char *const *kept);

@@ -57,5 +57,5 @@ void retentions_replace(struct timer_table *table, const struct timer_slot *slot
                         struct span saved);
 void retentions_save(const struct timer_table *table, struct buf *out);
 /* Returns false if the bytes are malformed. */
-bool retentions_load(struct timer_table *table, struct span bytes) MUST_CHECK;
+[[nodiscard]] bool retentions_load(struct timer_table *table, struct span bytes);
 void retentions_check_invariants(const struct timer_table *table);

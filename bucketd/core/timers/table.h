@@ -100,7 +100,7 @@ static inline uint64_t timer_table_saved_bytes(const struct timer_table *table)
 }
 /* Loads a snapshot into an empty table. Returns false if the bytes are malformed, and the table
  * then holds only a part of them. */
-bool timer_table_load(struct timer_table *table, struct span bytes) MUST_CHECK;
+[[nodiscard]] bool timer_table_load(struct timer_table *table, struct span bytes);
 
 /* Counts schedules and settings. While there is a backlog, the count is an upper bound. */
 static inline uint64_t timer_table_count(const struct timer_table *table)

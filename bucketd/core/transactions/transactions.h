@@ -99,7 +99,7 @@ static inline bool waiters_are_possible(const struct transactions *transactions)
 void settlements_add(struct transactions *transactions, uint32_t link, const struct msg *msg);
 /* Serves the queued requests. ERR_AGAIN: one waits for the log or the disk, and
  * append_retry_waiting will follow. */
-enum err settlements_go_on(struct transactions *transactions) MUST_CHECK;
+enum err settlements_go_on(struct transactions *transactions);
 /* Drops all requests, because this replica doesn't lead any more. With `answers`, they are told to
  * ask the new leader. */
 void settlements_clear(struct transactions *transactions, bool answers);
@@ -111,7 +111,7 @@ bool prepare_check(struct transactions *transactions, uint32_t link,
                    const struct msg_append_req *req);
 /* Answers the request, or returns ERR_AGAIN. */
 enum err prepare_store(struct transactions *transactions, uint32_t link,
-                       const struct msg_append_req *req) MUST_CHECK;
+                       const struct msg_append_req *req);
 
 /* --- claims.c --- */
 /* Calls `each` for every claim of a valid request, for some more than once. Stops, and returns
@@ -135,8 +135,7 @@ bool waiters_admit(struct transactions *transactions, uint32_t link,
 /* Returns true if waiters_go_on has something to do. */
 bool waiters_are_due(struct transactions *transactions);
 /* Serves the requests that needn't wait any more. Returns ERR_AGAIN if `serve` does. */
-enum err waiters_go_on(struct transactions *transactions, waiter_server *serve,
-                       void *ctx) MUST_CHECK;
+enum err waiters_go_on(struct transactions *transactions, waiter_server *serve, void *ctx);
 /* Wakes the waiters of a hold that has ended, or is stuck. */
 void waiters_wake(struct line *line, const struct hold *hold);
 /* Fails the prepares of a transaction that is aborted. */
@@ -148,8 +147,8 @@ void waiters_clear(struct transactions *transactions, bool answers);
 
 /* --- settle.c, outcome.c: ERR_OK means that the request has had its reply --- */
 /* ERR_AGAIN: it waits for the log or the disk. ERR_FULL: it must be tried again later. */
-enum err settle_step(struct transactions *transactions, struct settle_request *request) MUST_CHECK;
-enum err outcome_step(struct events *events, const struct settle_request *request) MUST_CHECK;
+enum err settle_step(struct transactions *transactions, struct settle_request *request);
+enum err outcome_step(struct events *events, const struct settle_request *request);
 
 /* --- overdue.c --- */
 /* Reports that the leader has just written this hold's prepare. */

@@ -124,7 +124,7 @@ struct writer {
 /* Makes sure that the log can take an entry of `bound` bytes, and keeps `later` bytes free for the
  * settlement of this prepare. ERR_AGAIN: the request must wait. Any other error has failed it. */
 enum err store_find_room(struct events *events, uint32_t link, const struct msg_append_req *req,
-                         uint64_t bound, uint64_t later) MUST_CHECK;
+                         uint64_t bound, uint64_t later);
 /* Returns false, and fails the request, if such an entry is too large for any segment. */
 bool store_fits_segment(struct events *events, uint32_t link, uint64_t req_id, uint64_t bound);
 void store_fail_damaged(struct events *events, uint32_t link, uint64_t req_id);
@@ -137,12 +137,12 @@ bool store_knows_holds(struct events *events, uint32_t link, uint64_t req_id);
 /* Stores one event of the leader's own, with the next version of its stream. The caller has checked
  * events_may_write. ERR_AGAIN: it must try again later. */
 enum err store_own(struct writer *writer, uint32_t partition, const struct uuid *key,
-                   struct wal_event *event) MUST_CHECK;
+                   struct wal_event *event);
 /* Makes an own write queue for a locked key, as appends do. ERR_OK: it may be written now.
  * ERR_HELD: it must wait. The wait queue then usually calls the `resume` function of its kind. But
  * the queue drops it where an append would fail, so the caller must also retry after a while.
  * ERR_BUSY: the same, but the queue is full. */
-enum err store_await_turn(struct writer *writer, const struct own_write *write) MUST_CHECK;
+enum err store_await_turn(struct writer *writer, const struct own_write *write);
 /* Returns an id that is the same for each try of one write, and never 0. */
 uint64_t store_own_id(const struct own_write *write);
 #define OWN_RETRY_MS      100U
@@ -197,7 +197,7 @@ static inline bool duplicates_are_possible(const struct events *events,
  * command. ERR_WRONGVER: a duplicate in a chain expects another version. ERR_AGAIN and ERR_READ: a
  * lookup must wait, or has failed. */
 enum err duplicates_find(struct events *events, const struct msg_append_req *req,
-                         struct duplicate *found) MUST_CHECK;
+                         struct duplicate *found);
 /* Fails the request after ERR_EXISTS, ERR_REPEAT, ERR_WRONGVER or ERR_READ. */
 void duplicates_refuse(struct events *events, uint32_t link, const struct msg_append_req *req,
                        enum err err, const struct duplicate *found);
@@ -220,10 +220,10 @@ bool deletes_check(struct writer *writer, uint32_t link, const struct msg_append
  * cover all that it would erase now. ERR_NOTFOUND: they don't. ERR_AGAIN and ERR_READ: a read must
  * wait, or has failed. */
 enum err deletes_check_repeat(struct events *events, const struct msg_append_req *req,
-                              struct span earlier) MUST_CHECK;
+                              struct span earlier);
 /* Stores a deletion that `only_acknowledges`, and replies. ERR_AGAIN: it must wait for the log. */
 enum err deletes_acknowledge(struct writer *writer, uint32_t link,
-                             const struct msg_append_req *req) MUST_CHECK;
+                             const struct msg_append_req *req);
 /* Attaches these deletions to the event that is stored next, and describes them in its metadata. */
 void deletes_describe(struct events *events, struct span deletes, struct wal_event *event);
 
@@ -239,7 +239,7 @@ void deletes_load(struct events *events);
  * outcome into the scratch, and the acknowledgements into the consumers' decision. That is NULL if
  * the result only serves to check a repeat. */
 enum err erase_ids_select(struct events *events, struct decision *decision, uint32_t partition,
-                          const struct rec_deletion_ask *ask, struct deletion *deletion) MUST_CHECK;
+                          const struct rec_deletion_ask *ask, struct deletion *deletion);
 
 /* --- aging.c --- */
 /* Returns the time of the clock that measures ages (timers/ages.h). */
@@ -270,7 +270,7 @@ uint64_t expiry_turn(struct writer *writer, uint64_t now);
 /* The wait queue calls a `resume` function when an own write's key is free. Each needs
  * events_may_write, and reads with the wait of appends. After ERR_AGAIN it is repeated as an append
  * would be. After any other result the write leaves the queue. */
-enum err expiry_resume(struct writer *writer, const struct own_write *write) MUST_CHECK;
+enum err expiry_resume(struct writer *writer, const struct own_write *write);
 /* The trims that one rule or retention setting demands in one partition. */
 struct rule_trim {
     uint32_t partition;
@@ -288,7 +288,7 @@ static inline uint64_t expiry_deletes_max(const struct events *events)
 void expiry_write_trim(struct buf *list, struct span stream, const struct uuid *key,
                        const struct stream_ends *ends, uint64_t first);
 /* Stores the trims as one event of `$deletions`. It returns as store_own does. */
-enum err expiry_store(struct writer *writer, const struct rule_trim *trim) MUST_CHECK;
+enum err expiry_store(struct writer *writer, const struct rule_trim *trim);
 
 /* --- firing.c --- */
 /* Returns false, and fails the request, if the bucket can't take this many further timers. */
@@ -313,7 +313,7 @@ void firing_put_off(struct writer *writer, struct firing *firing, struct timers 
 /* --- schedules.c --- */
 /* Returns the next wanted time. */
 uint64_t schedules_turn(struct writer *writer);
-enum err schedules_resume(struct writer *writer, const struct own_write *write) MUST_CHECK;
+enum err schedules_resume(struct writer *writer, const struct own_write *write);
 
 /* --- retention.c --- */
 /* If the deletion sets or ends its stream's retention, adds that to the scratch's extensions.
@@ -324,7 +324,7 @@ bool retention_check(struct writer *writer, uint32_t link, const struct msg_appe
 /* --- max_age.c --- */
 /* Returns the next wanted time. */
 uint64_t max_age_turn(struct writer *writer);
-enum err max_age_resume(struct writer *writer, const struct own_write *write) MUST_CHECK;
+enum err max_age_resume(struct writer *writer, const struct own_write *write);
 
 /* --- evictions.c --- */
 /* Returns the next wanted time. */
@@ -332,9 +332,9 @@ uint64_t evictions_turn(struct writer *writer, uint64_t now_ns);
 /* Decides about a stream that is empty, or is about to be. Returns the id for its eviction, or
  * ERR_NOTFOUND if the setting is to stay in memory. Other errors are those of query_read. */
 enum err evictions_choose(struct writer *writer, const struct retention_timer *retention,
-                          const struct stream_ref *stream, struct uuid *ret_id) MUST_CHECK;
+                          const struct stream_ref *stream, struct uuid *ret_id);
 /* Sets when the leader looks again at an idle setting that stays. */
 void evictions_postpone(struct writer *writer, struct retention_timer *retention, uint64_t time_ms);
 /* Records the trim as an eviction, which frees `retention`. Errors are those of store_own. */
 enum err evictions_store(struct writer *writer, const struct retention_timer *retention,
-                         const struct uuid *id, struct rule_trim trim) MUST_CHECK;
+                         const struct uuid *id, struct rule_trim trim);

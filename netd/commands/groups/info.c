@@ -186,9 +186,8 @@ static void on_summary(struct group_work *work)
 
 /* --- INFO --- */
 
-static enum handled start_section(struct group_work *work, struct args *args)
+static enum handled start_section(struct group_work *work, struct args *)
 {
-    (void)args;
     work->key.kind = KEY_OF_GROUPS;
     work->req.op = GROUP_INFO;
     work->req.flags = GROUP_ALL;

@@ -292,9 +292,7 @@ bool cl_grow_is_done(struct cluster *cluster, struct buf *why)
     return true;
 }
 
-static void count_file(void *ctx, const char *path, uint64_t size)
+static void count_file(void *ctx, const char *, uint64_t)
 {
-    (void)path;
-    (void)size;
     ++*(uint32_t *)ctx;
 }

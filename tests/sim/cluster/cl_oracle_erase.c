@@ -234,9 +234,8 @@ static bool has_quarantined(const struct cl_node *node)
     return found;
 }
 
-static void note_quarantined(void *ctx, const char *path, uint64_t size)
+static void note_quarantined(void *ctx, const char *path, uint64_t)
 {
-    (void)size;
     *(bool *)ctx |= strncmp(path, QUARANTINED, sizeof QUARANTINED - 1) == 0;
 }
 

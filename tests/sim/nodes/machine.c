@@ -168,9 +168,8 @@ static void fill_random(struct netd_env *env, void *to, size_t len)
     prng_fill(&machine_of(env)->world->prng, to, len);
 }
 
-static uint64_t memory_bytes(struct netd_env *env)
+static uint64_t memory_bytes(struct netd_env *)
 {
-    (void)env;
     return 0;
 }
 

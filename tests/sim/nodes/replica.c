@@ -293,9 +293,8 @@ void replica_retire(struct replica *replica)
     node_die(&replica->process, NODE_KILLED);
 }
 
-static void on_start(void *ctx, uint64_t unused)
+static void on_start(void *ctx, uint64_t)
 {
-    (void)unused;
     replica_start(ctx);
 }
 

@@ -121,9 +121,8 @@ static void open_all(struct clients *clients)
 }
 
 /* There are no files, and no listeners. */
-static void do_nothing(struct clients *clients)
+static void do_nothing(struct clients *)
 {
-    (void)clients;
 }
 
 static void find_no_faults(const struct clients *clients, struct faults *faults)
@@ -141,16 +140,14 @@ static bool has_input(const struct client *client)
     return ((const struct socket *)client->connection)->to_node.len > 0;
 }
 
-static bool get_dialled(const struct client *client, struct sockaddr_storage *ret_address)
+static bool get_dialled(const struct client *, struct sockaddr_storage *ret_address)
 {
-    (void)client;
     fill_address(ret_address);
     return true;
 }
 
-static void send_all(struct clients *clients, struct sending *list, size_t count)
+static void send_all(struct clients *, struct sending *list, size_t count)
 {
-    (void)clients;
     for (struct sending *sending = list; sending < list + count; sending++) {
         struct socket *socket = sending->client->connection;
         sending->error = EPIPE;
@@ -168,9 +165,8 @@ static void hang_up(struct client *client)
     end(client->connection);
 }
 
-static void on_closed(void *ctx, uint64_t unused)
+static void on_closed(void *ctx, uint64_t)
 {
-    (void)unused;
     client_free(ctx);
 }
 

@@ -109,9 +109,8 @@ enum err peer_wire_new(struct netd_env *env, const struct config *config, const 
     return ERR_OK;
 }
 
-void peer_wire_dial(struct peer_wire *wire, uint32_t node, const struct config_peer *name)
+void peer_wire_dial(struct peer_wire *wire, uint32_t node, const struct config_peer *)
 {
-    (void)name;
     snprintf(wire->nodes[node].address, sizeof wire->nodes[node].address, "10.0.0.%u:7890", node);
 }
 
@@ -256,9 +255,8 @@ void wire_on_end(struct peer_wire *wire)
 }
 
 /* One side has closed the connection, and the other one hears of that, unless nothing passes. */
-static void on_notice(void *ctx, uint64_t unused)
+static void on_notice(void *ctx, uint64_t)
 {
-    (void)unused;
     if (is_stuck(ctx))
         return;
     lose(ctx);
@@ -300,14 +298,12 @@ uint32_t peer_source_node(const struct peer_source *source)
     return index_of(source->from);
 }
 
-const char *peer_source_address(const struct peer_source *source)
+const char *peer_source_address(const struct peer_source *)
 {
-    (void)source;
     return "10.0.0.255";
 }
 
-void peer_wire_get_stats(const struct peer_wire *wire, struct peer_wire_stats *ret_stats)
+void peer_wire_get_stats(const struct peer_wire *, struct peer_wire_stats *ret_stats)
 {
-    (void)wire;
     *ret_stats = (struct peer_wire_stats){0};
 }

@@ -23,9 +23,8 @@ static struct members_folder folder;
 static char root[256];
 
 /* storage.c refers to this function, but every URL here is a directory. */
-struct storage *s3_open(struct access *access)
+struct storage *s3_open(struct access *)
 {
-    (void)access;
     abort();
 }
 

@@ -64,12 +64,9 @@ END_TEST
 
 /* The generation that began in this second, and a position in it. */
 #define BORN(s) ((uint64_t)(s) << 24)
-#define AT(s)   ((uint64_t)(s)*1000 * POSITIONS_PER_MS)
+#define AT(s)   ((uint64_t)(s) * 1000 * POSITIONS_PER_MS)
 /* The newest generation of each row, which names the missing one of the second 20. */
-#define LAST(buckets)                                                                              \
-    {                                                                                              \
-        BORN(30), BORN(20), AT(40), AT(40), buckets                                                \
-    }
+#define LAST(buckets) {BORN(30), BORN(20), AT(40), AT(40), buckets}
 
 static const struct gap {
     struct generation_facts all[3];

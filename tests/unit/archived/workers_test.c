@@ -28,9 +28,8 @@ int clock_gettime(clockid_t clock, struct timespec *now)
     return 0;
 }
 
-int nanosleep(const struct timespec *duration, struct timespec *left)
+int nanosleep(const struct timespec *duration, struct timespec *)
 {
-    (void)left;
     slept_ms += (duration->tv_sec * 1000) + (duration->tv_nsec / 1000000);
     return 0;
 }
@@ -64,9 +63,8 @@ struct bucket_io *bucket_io_new(const struct bucket_env *of, uint32_t bucket, pt
     return &io;
 }
 
-void bucket_io_free(struct bucket_io *io)
+void bucket_io_free(struct bucket_io *)
 {
-    (void)io;
 }
 
 void bucket_io_on_news(struct bucket_io *io, const struct bucket_news *news)

@@ -148,9 +148,8 @@ END_TEST
 
 /* Replaces the check for locks, which prepared two-phase commits hold on partition keys: the key of
  * "s0" is locked, and its trim joins the wait queue. */
-static enum err admit_to_line(struct transactions *transactions, const struct own_write *write)
+static enum err admit_to_line(struct transactions *, const struct own_write *write)
 {
-    (void)transactions;
     return span_equal(write->stream, span_str("s0")) ? ERR_HELD : ERR_OK;
 }
 

@@ -10,9 +10,8 @@ struct counted_job {
     unsigned worked, done;
 };
 
-static void count_work(struct job *job, struct disk *disk)
+static void count_work(struct job *job, struct disk *)
 {
-    (void)disk;
     ((struct counted_job *)job)->worked++;
 }
 

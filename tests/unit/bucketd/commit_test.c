@@ -18,9 +18,8 @@ static struct bucket_run *run;
 static struct buf outboxes[LINKS];
 static uint64_t next_from[LINKS];
 
-static struct buf *outbox(struct env *env, uint32_t link)
+static struct buf *outbox(struct env *, uint32_t link)
 {
-    (void)env;
     return link == 1 ? &run->out : &outboxes[link];
 }
 

@@ -166,10 +166,8 @@ START_TEST(a_clock_that_is_set_back_delays_it)
 }
 END_TEST
 
-static enum err admit_none(struct transactions *transactions, const struct own_write *write)
+static enum err admit_none(struct transactions *, const struct own_write *)
 {
-    (void)transactions;
-    (void)write;
     return ERR_HELD;
 }
 

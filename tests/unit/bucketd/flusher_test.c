@@ -19,9 +19,8 @@ static uv_loop_t loop;
 static struct flusher flusher;
 static struct gated_job gated;
 
-static void work(struct job *job, struct disk *disk)
+static void work(struct job *job, struct disk *)
 {
-    (void)disk;
     uv_sem_wait(&((struct gated_job *)job)->gate);
     ((struct gated_job *)job)->runs++;
 }

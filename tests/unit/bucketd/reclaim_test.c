@@ -331,10 +331,8 @@ START_TEST(a_repair_waits_for_a_round_whose_read_is_stalled)
 }
 END_TEST
 
-static bool is_never_replaceable(void *ctx, uint64_t segment)
+static bool is_never_replaceable(void *, uint64_t)
 {
-    (void)ctx;
-    (void)segment;
     return false;
 }
 

@@ -13,24 +13,21 @@ struct script script;
 
 /* --- the environment and the bucket --- */
 
-static uint64_t now_ns(struct env *env)
+static uint64_t now_ns(struct env *)
 {
-    (void)env;
     return script.now_ns;
 }
 
 /* DISK(0) is node 0's disk id, which it draws at random. It is also a multiple of the range of the
  * election timer's jitter, so that jitter is exactly `jitter_ns`. */
-static void random_bytes(struct env *env, void *to, size_t len)
+static void random_bytes(struct env *, void *to, size_t len)
 {
-    (void)env;
     ck_assert_uint_eq(len, sizeof(uint64_t));
     store_u64(to, DISK(0) + script.jitter_ns);
 }
 
-static struct buf *outbox(struct env *env, uint32_t node)
+static struct buf *outbox(struct env *, uint32_t node)
 {
-    (void)env;
     ck_assert(node > 0 && node < SCRIPT_NODES);
     return script.peers[node].is_unlinked ? NULL : &script.peers[node].outbox;
 }
@@ -46,9 +43,8 @@ static bool has_room(void *ctx)
     return !((struct script *)ctx)->lacks_room;
 }
 
-static bool is_read(void *ctx)
+static bool is_read(void *)
 {
-    (void)ctx;
     return false;
 }
 
@@ -57,9 +53,8 @@ static bool needs_repair(void *ctx)
     return ((struct script *)ctx)->needs_repair;
 }
 
-static void on_appended(void *ctx, const struct wal_entry *entry)
+static void on_appended(void *ctx, const struct wal_entry *)
 {
-    (void)entry;
     ((struct script *)ctx)->appended++;
 }
 
@@ -68,9 +63,8 @@ static void on_cut(void *ctx, uint64_t from_idx)
     ((struct script *)ctx)->cut_idx = from_idx;
 }
 
-static void on_committed(void *ctx, uint64_t idx)
+static void on_committed(void *, uint64_t idx)
 {
-    (void)ctx;
     ck_assert_uint_gt(idx, wal_commit_idx(script.wal));
     wal_commit(script.wal, idx);
 }
@@ -80,16 +74,14 @@ static void on_resumed(void *ctx)
     ((struct script *)ctx)->resumed++;
 }
 
-static void on_deposed(void *ctx)
+static void on_deposed(void *)
 {
-    (void)ctx;
     ck_assert(!raft_leads(script.raft));
     script.deposed++;
 }
 
-static void on_damaged(void *ctx, uint64_t segment)
+static void on_damaged(void *ctx, uint64_t)
 {
-    (void)segment;
     ((struct script *)ctx)->damaged++;
 }
 

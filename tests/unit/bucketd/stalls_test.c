@@ -69,15 +69,12 @@ static uint64_t still_now_ns(struct env *env)
     return ((struct still_env *)env)->now_ns;
 }
 
-static void keep_job(struct env *env, struct job *job)
+static void keep_job(struct env *, struct job *)
 {
-    (void)env;
-    (void)job;
 }
 
-static void forget_job(struct job *job)
+static void forget_job(struct job *)
 {
-    (void)job;
 }
 
 START_TEST(the_log_waits_since_the_oldest_job_that_it_needs)

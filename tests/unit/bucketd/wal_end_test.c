@@ -198,9 +198,8 @@ END_TEST
 
 static uint64_t clock_ns;
 
-static uint64_t read_clock(struct env *env)
+static uint64_t read_clock(struct env *)
 {
-    (void)env;
     return clock_ns;
 }
 

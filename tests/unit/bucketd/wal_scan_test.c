@@ -37,15 +37,13 @@ static void on_problem(void *ctx, enum wal_problem kind, uint64_t offset, const 
     (void)snprintf(found->what, sizeof found->what, "%s", what);
 }
 
-static void on_batch(void *ctx, const struct batch_mark *mark)
+static void on_batch(void *ctx, const struct batch_mark *)
 {
-    (void)mark;
     ((struct findings *)ctx)->batches++;
 }
 
-static void on_record(void *ctx, uint64_t offset, const struct wal_record *record)
+static void on_record(void *ctx, uint64_t offset, const struct wal_record *)
 {
-    (void)record;
     ck_assert_uint_gt(offset, SMALL_DATA_START);
     ((struct findings *)ctx)->records++;
 }

@@ -25,21 +25,18 @@ static unsigned memory_percent;
 static const struct disk_ops *inner;
 static enum err write_result;
 
-static uint64_t now_ns(struct env *env)
+static uint64_t now_ns(struct env *)
 {
-    (void)env;
     return time_ns;
 }
 
-static bool make_room(void *ctx)
+static bool make_room(void *)
 {
-    (void)ctx;
     return makes_room;
 }
 
-static unsigned memory_used(void *ctx)
+static unsigned memory_used(void *)
 {
-    (void)ctx;
     return memory_percent;
 }
 

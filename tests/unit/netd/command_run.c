@@ -14,9 +14,8 @@
 
 struct command_run run;
 
-static uint64_t now_ms(struct netd_env *env)
+static uint64_t now_ms(struct netd_env *)
 {
-    (void)env;
     return NOW_MS;
 }
 
@@ -25,16 +24,14 @@ static uint64_t now_ns(struct netd_env *env)
     return now_ms(env) * 1000000;
 }
 
-static void fill_random(struct netd_env *env, void *to, size_t len)
+static void fill_random(struct netd_env *, void *to, size_t len)
 {
-    (void)env;
     for (size_t i = 0; i < len; i++)
         ((uint8_t *)to)[i] = (uint8_t)(i % 251);
 }
 
-static struct buf *on_outbox(void *ctx, uint32_t bucket)
+static struct buf *on_outbox(void *, uint32_t bucket)
 {
-    (void)ctx;
     return &run.outboxes[bucket];
 }
 
@@ -224,16 +221,14 @@ void end_transaction(struct transaction_outcome outcome)
     run.job.transaction.done(run.job.transaction.ctx, &outcome);
 }
 
-bool coordinator_has_room(const struct coordinator *coordinator)
+bool coordinator_has_room(const struct coordinator *)
 {
-    (void)coordinator;
     return !run.is_coordinator_full;
 }
 
-struct coordinator_job *coordinator_submit(struct coordinator *coordinator,
+struct coordinator_job *coordinator_submit(struct coordinator *,
                                            const struct transaction_request *request)
 {
-    (void)coordinator;
     run.job.kind = JOB_TRANSACTION;
     run.job.transaction = *request;
     run.job.keys.len = 0;
@@ -243,21 +238,18 @@ struct coordinator_job *coordinator_submit(struct coordinator *coordinator,
 }
 
 /* Holds are the locks of prepared transactions, and to settle one is to commit or abort it. */
-struct coordinator_job *coordinator_list_holds(struct coordinator *coordinator, uint64_t count,
+struct coordinator_job *coordinator_list_holds(struct coordinator *, uint64_t count,
                                                const struct holds_request *request)
 {
-    (void)coordinator;
     run.job.kind = JOB_LIST;
     run.job.count = count;
     run.job.holds = *request;
     return &run.job;
 }
 
-struct coordinator_job *coordinator_settle(struct coordinator *coordinator,
-                                           const struct uuid *transaction_id, bool commit,
-                                           const struct holds_request *request)
+struct coordinator_job *coordinator_settle(struct coordinator *, const struct uuid *transaction_id,
+                                           bool commit, const struct holds_request *request)
 {
-    (void)coordinator;
     run.job.kind = commit ? JOB_COMMIT : JOB_ABORT;
     run.job.transaction_id = *transaction_id;
     run.job.holds = *request;

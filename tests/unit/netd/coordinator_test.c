@@ -46,9 +46,8 @@ static struct world {
 
 /* --- the router --- */
 
-void router_submit(struct router *router, uint32_t bucket, struct call *call)
+void router_submit(struct router *, uint32_t bucket, struct call *call)
 {
-    (void)router;
     ck_assert_uint_lt(world.submitted, CALLS_MAX);
     call->bucket = bucket;
     world.calls[world.submitted++] = call;
@@ -59,45 +58,38 @@ void router_cancel(struct router *router, struct call *call)
     (void)router, (void)call;
 }
 
-bool router_is_unsure(const struct router *router, uint32_t bucket)
+bool router_is_unsure(const struct router *, uint32_t bucket)
 {
-    (void)router;
     return world.seeks_leader && bucket == 3;
 }
 
-struct node_clock *router_clock(struct router *router)
+struct node_clock *router_clock(struct router *)
 {
-    (void)router;
     return &world.clock;
 }
 
-bool router_knows_time(struct router *router)
+bool router_knows_time(struct router *)
 {
-    (void)router;
     return !world.lacks_time;
 }
 
-uint64_t router_next_position(struct router *router)
+uint64_t router_next_position(struct router *)
 {
-    (void)router;
     return world.clock.position + 1;
 }
 
-uint64_t router_reached(const struct router *router, uint32_t bucket)
+uint64_t router_reached(const struct router *, uint32_t bucket)
 {
-    (void)router;
     return world.clock.position - bucket;
 }
 
-uint64_t router_now_ms(const struct router *router)
+uint64_t router_now_ms(const struct router *)
 {
-    (void)router;
     return world.now_ms;
 }
 
-void far_read(struct far_reader *reader, struct router *router, const struct far_request *request)
+void far_read(struct far_reader *reader, struct router *, const struct far_request *request)
 {
-    (void)router;
     world.reader = reader;
     world.reading = *request;
 }
@@ -109,9 +101,8 @@ void far_reader_release(struct far_reader *reader)
 
 /* --- what the tests share --- */
 
-static void draw(void *ctx, uint8_t bytes[static 16])
+static void draw(void *, uint8_t bytes[static 16])
 {
-    (void)ctx;
     memset(bytes, ++world.draws, 16);
 }
 
@@ -155,9 +146,8 @@ static void add_key(uint32_t bucket, bool has_event, uint64_t flags)
         .partition_key = key, .flags = flags, .count = has_event, .events = buf_span(events)};
 }
 
-static void on_done(void *ctx, const struct transaction_outcome *outcome)
+static void on_done(void *, const struct transaction_outcome *outcome)
 {
-    (void)ctx;
     world.done.count++;
     world.done.duplicate = outcome->duplicate;
     if (outcome->failure != NULL) {

@@ -20,34 +20,29 @@ static struct formats formats;
 
 /* --- stubs that the linker takes in place of netd/peers --- */
 
-uint32_t peers_count(const struct peers *unused)
+uint32_t peers_count(const struct peers *)
 {
-    (void)unused;
     return 3;
 }
 
-bool peers_get_node(const struct peers *unused, uint32_t node, struct peer_info *ret_info)
+bool peers_get_node(const struct peers *, uint32_t node, struct peer_info *ret_info)
 {
-    (void)unused;
     *ret_info = nodes[node];
     return node > 0;
 }
 
-uint64_t peers_format_heard(const struct peers *unused)
+uint64_t peers_format_heard(const struct peers *)
 {
-    (void)unused;
     return heard;
 }
 
-void peers_send_format(struct peers *unused, uint64_t format)
+void peers_send_format(struct peers *, uint64_t format)
 {
-    (void)unused;
     sent = format;
 }
 
-void peers_set_format(struct peers *unused, uint64_t format)
+void peers_set_format(struct peers *, uint64_t format)
 {
-    (void)unused;
     set = format;
 }
 

@@ -165,9 +165,8 @@ START_TEST(a_replica_that_answers_nothing_is_not_overloaded)
 }
 END_TEST
 
-static enum demand is_unwanted(struct call *call)
+static enum demand is_unwanted(struct call *)
 {
-    (void)call;
     return DEMAND_NONE;
 }
 
@@ -238,9 +237,8 @@ START_TEST(the_time_of_a_slow_disk_does_not_keep_frames_small)
 }
 END_TEST
 
-static enum demand is_alone(struct call *call)
+static enum demand is_alone(struct call *)
 {
-    (void)call;
     return DEMAND_ALONE;
 }
 
@@ -288,9 +286,8 @@ static void refuse(const struct sent *sent)
     world_refuse(sent, ERR_BUSY, 0, 0);
 }
 
-static void keep_in_flight(const struct sent *sent)
+static void keep_in_flight(const struct sent *)
 {
-    (void)sent;
 }
 
 static const struct {

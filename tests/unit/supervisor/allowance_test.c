@@ -13,9 +13,8 @@
 
 #define MIB (UINT64_C(1) << 20)
 
-static void keep_line(void *ctx, enum log_level level, const char *line)
+static void keep_line(void *ctx, enum log_level, const char *line)
 {
-    (void)level;
     buf_printf(ctx, "%s\n", line);
 }
 

@@ -41,9 +41,8 @@ static uint64_t first_position(const struct run *run, uint64_t idx)
     return tx.events[0].position;
 }
 
-static void count(void *ctx, const struct wal_entry *entry)
+static void count(void *ctx, const struct wal_entry *)
 {
-    (void)entry;
     ++*(uint64_t *)ctx;
 }
 

@@ -64,9 +64,8 @@ BEFORE_SANITIZER int mkdir(const char *path, mode_t mode)
     return may_change() ? mkdirat(AT_FDCWD, path, mode) : -1;
 }
 
-int fsync(int fd)
+int fsync(int)
 {
-    (void)fd;
     return may_change() ? 0 : -1;
 }
 
