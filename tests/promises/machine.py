@@ -21,7 +21,7 @@ import functools
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
@@ -51,7 +51,6 @@ from .history import World, observe_all
 from .model import DAY_S, HOUR_S, PARTITIONS, Draft, Event, Selection, Stream, Trim
 from .store import Site, Store
 
-T = TypeVar("T")
 UUID = "0f5e9f2c-94a1-4b0e-a1d7-3f1f0a6a7c11"
 # Braces give a stream another one's partition key, or state a key. The store's retention policies trim the last two
 # streams.
@@ -60,7 +59,7 @@ STREAMS = ("job-1", "job:2", "job-mail:3", "job", "jobs-4", "bill-{job-1}", "{jo
 TYPES, TAGS, CONSUMERS = ("Sent", "Paid"), ("person:1", "person:2", "é"), ("ann", "bob", "cat")
 
 
-def one_of(*values: T) -> st.SearchStrategy[T]:
+def one_of[T](*values: T) -> st.SearchStrategy[T]:
     """A value that is there twice is drawn twice as often. Shrinking prefers the first."""
     return st.sampled_from(range(len(values))).map(values.__getitem__)
 
@@ -92,7 +91,7 @@ configs = st.fixed_dictionaries({
     "groups.max_pending": one_of(1000, 6), "cache.capacity_bytes": one_of("16MiB", "1MiB")})
 
 
-def pick(things: Sequence[T], number: int) -> T:
+def pick[T](things: Sequence[T], number: int) -> T:
     return things[number % len(things)]
 
 

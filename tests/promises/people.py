@@ -15,7 +15,6 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TypeVar
 
 import sierradb
 from support import boxes
@@ -27,7 +26,6 @@ from .broken import Fault, expect
 from .history import World, catch_up, observe
 from .model import Draft, Event, Stream
 
-T = TypeVar("T")
 SECRET = bytes(range(32))
 # With braces, a key is in the partition of the stream job-1.
 SUBJECTS = ("p1", "p2", "p3", "p4{job-1}", "p5{job-1}")
@@ -86,7 +84,7 @@ def client_of(node: Node) -> sierradb.Client:
                            timeout=DEADLINE_S)
 
 
-def write(world: World, call: Callable[[sierradb.Client], T]) -> T:
+def write[T](world: World, call: Callable[[sierradb.Client], T]) -> T:
     """Makes a call of the library. A fault that waits for a write strikes meanwhile."""
     store = world.store
     ambush, store.ambush = store.ambush, None
