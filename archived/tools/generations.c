@@ -21,6 +21,7 @@
 #include "common/cli/terminal.h"
 #include "common/cli/time_text.h"
 #include "common/clock.h"
+#include "common/json_line.h"
 
 /* A store whose newest object is younger than this may still be running. */
 #define QUIET_MS_MIN 3600000
@@ -358,8 +359,9 @@ int generations_remove(struct archive *archive)
     if (archive->task->json && archive->task->ends_split != 0)
         return EXIT_SUCCESS; /* `cluster buckets` has printed its one line of JSON. */
     if (archive->task->json)
-        printf("{\"generation\":\"%s\",\"objects\":%" PRIu64 ",\"bytes\":%" PRIu64 "}\n",
-               generation_name(archive->generation).text, summary.objects, summary.bytes);
+        json_line_print(json_pack("{s:s,s:I,s:I}", "generation",
+                                  generation_name(archive->generation).text, "objects",
+                                  (json_int_t)summary.objects, "bytes", (json_int_t)summary.bytes));
     else
         printf("%s: removed %" PRIu64 " objects (%.1f MB)\n", archive_name(archive).text,
                summary.objects, (double)summary.bytes / 1e6);

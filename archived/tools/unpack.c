@@ -18,6 +18,7 @@
 #include "archived/tools/tools.h"
 #include "common/cli/progress.h"
 #include "common/datadir_write.h"
+#include "common/hex.h"
 #include "common/layout.h"
 
 #define THREADS 4U
@@ -429,8 +430,7 @@ static json_t *warnings_of(const struct unpacking *unpacking, const struct rebui
 static json_t *hex_of(struct span bytes)
 {
     struct buf text = {0};
-    for (size_t i = 0; i < bytes.len; i++)
-        buf_printf(&text, "%02x", bytes.ptr[i]);
+    hex_append(&text, bytes);
     json_t *hex = json_stringn((const char *)text.ptr, text.len);
     buf_release(&text);
     return hex;

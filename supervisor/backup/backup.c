@@ -15,6 +15,7 @@
 #include "common/assert.h"
 #include "common/clock.h"
 #include "common/config_keys.h"
+#include "common/json_line.h"
 #include "common/placement.h"
 #include "supervisor/backup/align.h"
 #include "supervisor/backup/copy.h"
@@ -25,7 +26,6 @@
 #include "supervisor/node/datadir.h"
 #include "supervisor/node/meta.h"
 #include "supervisor/node/swap.h"
-#include "supervisor/operator/json_text.h"
 
 #define RATE_DEFAULT (32ull << 20)
 /* The node's own processes come first. */
@@ -482,20 +482,21 @@ static void print_result(const struct backup *backup, bool json)
             printf("no consistent cut, because %s\n", backup->alignment.why_not);
         return;
     }
-    struct buf path = {0}, quoted = {0};
+    struct buf path = {0};
     buf_printf(&path, "%s/%s", backup->target, backup->name);
-    json_text_quote_any(buf_span(&path), &quoted);
-    printf("{\"path\":%.*s,\"buckets\":%zu,\"events\":%" PRIu64 ",\"copied_files\":%" PRIu64
-           ",\"copied_bytes\":%" PRIu64 ",\"linked_files\":%" PRIu64 ",\"linked_bytes\":%" PRIu64
-           "%s",
-           (int)quoted.len, (char *)quoted.ptr, backup->logs, backup->events, copy->copied_files,
-           copy->copied_bytes, copy->linked_files, copy->linked_bytes,
-           backup->incomplete ? ",\"incomplete\":true" : "");
+    json_t *report = json_pack("{s:o}", "path", json_line_bytes(buf_span(&path)));
+    json_line_set_number(report, "buckets", backup->logs);
+    json_line_set_number(report, "events", backup->events);
+    json_line_set_number(report, "copied_files", copy->copied_files);
+    json_line_set_number(report, "copied_bytes", copy->copied_bytes);
+    json_line_set_number(report, "linked_files", copy->linked_files);
+    json_line_set_number(report, "linked_bytes", copy->linked_bytes);
+    if (backup->incomplete)
+        json_object_set_new(report, "incomplete", json_true());
     if (position != 0)
-        printf(",\"position\":\"%" PRIu64 "\"", position);
-    printf("}\n");
+        json_object_set_new(report, "position", json_sprintf("%" PRIu64, position));
+    json_line_print(report);
     buf_release(&path);
-    buf_release(&quoted);
 }
 
 /* When the node's last backup was made. Root may make it, and the node's user the next one. */

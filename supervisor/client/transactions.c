@@ -9,6 +9,7 @@
 
 #include "common/cli/table.h"
 #include "common/cli/terminal.h"
+#include "common/json_line.h"
 #include "common/utf8.h"
 #include "supervisor/client/search.h"
 #include "supervisor/operator/reply_text.h"
@@ -65,9 +66,9 @@ static bool settle(struct search *search, const char *id, const char *outcome)
         return false;
     const uint64_t holds = resp_text_number(next_item(&reply).text);
     const char *done = strcmp(outcome, "commit") == 0 ? "committed" : "aborted";
-    if (search->json) /* the node has accepted the id, so it needs no quoting */
-        buf_printf(&search->out, "{\"transaction_id\":\"%s\",\"outcome\":\"%s\",\"holds\":%lu}\n",
-                   id, done, holds);
+    if (search->json)
+        json_line_append(&search->out, json_pack("{s:s,s:s,s:I}", "transaction_id", id, "outcome",
+                                                 done, "holds", (json_int_t)holds));
     else
         buf_printf(&search->out, "%s is %s in %lu bucket%s\n", id, done, holds,
                    holds == 1 ? "" : "s");

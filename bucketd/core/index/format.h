@@ -48,7 +48,7 @@
 #include "proto/messages.h"
 
 #define INDEX_VERSION 2u
-/* Of a stream.sidx that has trimmed streams. All other files stay as older programs read them. */
+/* Of a stream.sidx that has trimmed streams. */
 #define INDEX_VERSION_TRIMMED 3u
 #define INDEX_PAGE            4096u
 #define INDEX_SECTION         64u
