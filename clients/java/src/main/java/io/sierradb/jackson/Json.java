@@ -47,7 +47,8 @@ final class Json {
 
   /** Returns a copy that knows Personal. The given mapper must not, since it may write logs. */
   private static ObjectMapper withPersonal(ObjectMapper given) {
-    ObjectMapper copy = given.rebuild().addModule(new PersonalModule()).build();
+    ObjectMapper copy =
+        given.rebuild().addModules(new PersonalModule(), new IgnoredAnnotations()).build();
     // The copy of a subclass would lose its overrides.
     return copy.getClass() == given.getClass() ? copy : given;
   }
