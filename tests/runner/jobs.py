@@ -187,6 +187,7 @@ def adapter(is_soak: bool) -> list[Step]:
         steps.adapter("adapter-node", RELEASE, f"-m 'not alone' {TWO_WORKERS}", ports=200),
         steps.adapter("adapter-alone", RELEASE, "-m alone", load=Load.ALONE),
         steps.adapter("adapter-cluster", RELEASE, on_three_nodes(is_soak), load=WAITING),
+        on(RELEASE, "adapter-newest", CASES, f"tests/adapter/newest {PYTEST}", load=WAITING),
         Step("adapter-types", CHECK, "tests/adapter/types", needs=("install",), load=BACKGROUND),
     ]
 
