@@ -250,7 +250,8 @@ def test_a_reason_is_shown_and_never_written(node, client, name):
     assert [row[4].decode() for row in listed] == [reasons[0], "ä" * 127]
     shown = sierradb(node, "groups", "show", name, "g").stdout
     assert "<mark 7>" in shown and "\x1b" not in shown and 7 not in marks.on_disk(node.dir)
-    assert json.dumps(reasons[0]) in sierradb(node, "groups", "show", name, "g", "--json").stdout
+    line = sierradb(node, "groups", "show", name, "g", "--json").stdout
+    assert "\x1b" not in line and json.dumps(reasons[0]) in json.dumps(json.loads(line))
     client.ok("XGROUP", "SETID", name, "g", 0)
     deliver(client, name)
     assert client.ok("XPENDING", name, "g", "REASONS", "-", "+", 9)[0][4] == b""

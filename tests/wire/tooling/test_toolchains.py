@@ -54,6 +54,7 @@ def test_a_script_refuses_an_old_compiler(name: str, argument: str, old_compiler
     assert done.returncode == 1 and line.startswith(f"error: {NEEDS_COMPILER}, and {old_compiler} isn't")
 
 
+@pytest.mark.slow
 def test_meson_refuses_an_old_compiler(old_compiler: str, tmp_path: Path) -> None:
     done = run("meson", "setup", tmp_path / "build", ROOT, CC=old_compiler)
     assert done.returncode == 1 and NEEDS_COMPILER in done.stdout
@@ -72,6 +73,7 @@ def test_no_other_python_stands_in(checkout: Path) -> None:
     assert done.stderr.splitlines()[-1].startswith(f"error: this needs Python {VERSION}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_link", [False, True])
 def test_an_environment_of_another_python_is_made_again(checkout: Path, is_link: bool) -> None:
     if is_link:
