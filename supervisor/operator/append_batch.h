@@ -34,7 +34,7 @@ struct packed_command {
 struct batch_line {
     uint64_t number;
     struct packed_command command;
-    uint64_t version; /* the one that the event must have, or EVENT_NOT_GIVEN */
+    uint64_t version;   /* the one that the event must have, or EVENT_NOT_GIVEN */
     bool is_deletion;   /* The event is a placeholder (placeholders.h). */
     bool may_be_stored; /* A copy was sent, and nobody has said what became of it. */
     enum line_outcome outcome;

@@ -13,10 +13,7 @@
 #define COMMENT  "# managed by the deployment of the shop, do not edit"
 #define COUNT(a) ((int)(sizeof(a) / sizeof *(a)))
 /* The span of a literal, which may have zero bytes. */
-#define BYTES(text)                                                                                \
-    {                                                                                              \
-        (const uint8_t *)(text), sizeof(text) - 1                                                  \
-    }
+#define BYTES(text) {(const uint8_t *)(text), sizeof(text) - 1}
 /* In UTF-16: "# café", CRLF, SECRET, CRLF. */
 #define WIDE                                                                                       \
     "#\0 \0c\0a\0f\0\xe9\0\r\0\n\0006\0b\0001\0f\0000\0e\0008\0d\0002\0c\0004\0a\0004\0007\0c\0"   \
