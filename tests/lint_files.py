@@ -26,7 +26,7 @@ BIOME = ROOT / "clients/typescript/node_modules/.bin/biome"
 FIRST_RELEASE = "1933a93"
 # All C files of this commit have passed clang-format and clang-tidy, which takes minutes. Without --full, both check
 # only those that differ from it. Move this on to a commit that has passed, when they have become many.
-TIDY_PASSED = "768a0c03"
+TIDY_PASSED = "0e97521f"
 TIDY_SETTINGS = {".clang-format", ".clang-tidy", "tests/lint-requirements.txt"}
 # The analyser gives up on a function after so many steps. Nearly all its time goes into the few functions whose ways
 # it can't follow to their end anyway. --full has the analyser's own number. Even so it takes six times as long as all
