@@ -62,7 +62,8 @@ def about(archive: str) -> dict[str, Any]:
     - placed: the replicas' nodes and their zones.
     - archive: the encryption key, if the data comes from the product's archive."""
     with tarfile.open(archive) as file:
-        return {"format": 1, "joined": [], "unacknowledged": {}} | json.load(file.extractfile("about.ndjson"))
+        # It comes first. A search by its name would decompress the whole file.
+        return {"format": 1, "joined": [], "unacknowledged": {}} | json.load(file.extractfile(file.next()))
 
 
 def open_and_append(archive: str, build: str, port: int, result: Result) -> None:
