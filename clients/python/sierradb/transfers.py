@@ -89,7 +89,10 @@ def tls_of(host: Host) -> ssl.SSLContext | None:
         return None
     given = {name[4:]: value for name, value in host.options.items() if name[:4] == "ssl_" and "ocsp" not in name}
     checks: dict[str, Any] = {"cert_reqs": "required", "check_hostname": True}
-    return RedisSSLContext(**checks | given).get()
+    try:
+        return RedisSSLContext(**checks | given).get()
+    except ssl.SSLError as error:  # unlike a failed handshake, this isn't worth another try
+        raise ssl.SSLCertVerificationError(f"a file has no usable certificate or key: {error}") from error
 
 
 def credentials_of(host: Host) -> redis.CredentialProvider | None:

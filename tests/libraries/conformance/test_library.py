@@ -321,7 +321,9 @@ def test_tls(connect, own_store, tmp_path):
         url = store.urls()[0].replace("redis://", "rediss://").replace("127.0.0.1", "localhost")
         assert connect(f"{url}?ssl_ca_certs={certificate.cert}").append(NewEvent("a", "E")) == [0]
         trusted = f"{url}?ssl_ca_certs={certificate.cert}"
-        for wrong in url, trusted.replace("localhost", "127.0.0.1"), trusted + ".missing":
+        (notes := tmp_path / "notes.txt").write_text("no certificate")
+        files = f"{trusted}.missing", f"{url}?ssl_ca_certs={notes}"
+        for wrong in url, trusted.replace("localhost", "127.0.0.1"), *files:
             for call in lambda db: db.ping(), lambda db: db.append(NewEvent("a", "E")):
                 with pytest.raises(RefusedError, match="^TLS "):
                     call(connect(wrong))
