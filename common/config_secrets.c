@@ -139,14 +139,16 @@ static enum err take_secrets(const struct config *config, const struct source *s
                        SECRET_BYTES_MAX);
     }
     const enum err err =
-        why.len == 0 ? ERR_OK
-                     : config_refuse(config, error, source->section, source->name,
-                                     "%s, but '%.150s' %.*s. Give any other secret as %s",
-                                     source->old != NULL ? "one or two secrets" : "one secret",
-                                     source->path, (int)why.len, (const char *)why.ptr,
-                                     source->old != NULL
-                                         ? "cluster.secret or cluster.old_secret"
-                                         : "network.password, or to a client as REDISCLI_AUTH");
+        why.len == 0
+            ? ERR_OK
+            : config_refuse(config, error, source->section, source->name,
+                            "%s, but '%.150s' %.*s. If the whole line is the secret, don't "
+                            "shorten it, but give it as %s",
+                            source->old != NULL ? "one or two secrets" : "one secret", source->path,
+                            (int)why.len, (const char *)why.ptr,
+                            source->old != NULL
+                                ? "cluster.secret or cluster.old_secret"
+                                : "network.password, or to a client as REDISCLI_AUTH");
     buf_release(&secrets);
     buf_release(&why);
     return err;

@@ -35,7 +35,7 @@ const char *text_check_encoding(struct span text)
 {
     if (text.len == 0 || (text_is_utf8(text) && memchr(text.ptr, '\0', text.len) == NULL))
         return NULL;
-    return "isn't UTF-8: convert it from its encoding, as with `iconv -f UTF-16 -t UTF-8`";
+    return "isn't UTF-8: see `file --mime-encoding`, and run `iconv -f ENCODING -t UTF-8`";
 }
 
 unsigned utf8_control_len(const uint8_t *at, const uint8_t *end)

@@ -1,6 +1,6 @@
-/* A bad users file or data directory fails --check-config. An expired certificate, unusable archive
- * credentials and leftovers of the original SierraDB are only warnings, because a node starts in
- * spite of them. */
+/* A bad users file, key file or data directory fails --check-config. An expired certificate,
+ * unusable archive credentials and leftovers of the original SierraDB are only warnings, because a
+ * node starts in spite of them. */
 #include "supervisor/check_files.h"
 
 #include <stdio.h>
@@ -20,7 +20,7 @@
 
 static bool check_users(const struct config *config);
 static void warn_of_expiry(const struct config *config);
-static void warn_of_archive(const struct config *config);
+static bool check_archive(const struct config *config);
 static bool check_data(struct config *config);
 
 bool check_files(struct config *config)
@@ -29,7 +29,7 @@ bool check_files(struct config *config)
     if (certificate_is_configured(config))
         warn_of_expiry(config);
     if (config->archive.url[0] != '\0')
-        warn_of_archive(config);
+        valid &= check_archive(config);
     original_warn(config);
     return check_data(config) && valid;
 }
@@ -80,16 +80,21 @@ static void warn_of_expiry(const struct config *config)
     buf_release(&error);
 }
 
-/* A missing key or credential is only a warning: a node must serve even if its backup fails. */
-static void warn_of_archive(const struct config *config)
+/* A missing key or credential may still arrive, and a node must serve even if its backup fails, so
+ * that is only a warning. A refused key would stop the backup until somebody edits its file. */
+static bool check_archive(const struct config *config)
 {
     struct access access;
     struct buf error = {0};
     access_init(&access, config, NULL);
-    if (!access_load(&access, &error))
-        fprintf(stderr, "sierradb: warning: %.*s\n", (int)error.len, (char *)error.ptr);
+    const bool is_loaded = access_load(&access, &error);
+    const bool is_refused = access.has_refused_key;
+    if (!is_loaded)
+        fprintf(stderr, "sierradb: %sthe node would upload nothing: %.*s\n",
+                is_refused ? "" : "warning: ", (int)error.len, (char *)error.ptr);
     access_release(&access);
     buf_release(&error);
+    return !is_refused;
 }
 
 /* Checks the data directory, if this user can read it: anybody may check a configuration. */

@@ -6,6 +6,6 @@
 
 /* Checks the users file and the data directory; secrets and the certificate are checked when the
  * configuration is loaded. Prints errors and warnings to stderr, and completes `config` from
- * meta.json. Returns false if a node wouldn't start, or would let nobody in because of an error in
- * a file. */
+ * meta.json. Returns false if a node wouldn't start, or would let nobody in or back nothing up
+ * because of an error in a file. */
 bool check_files(struct config *config);

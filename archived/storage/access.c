@@ -87,6 +87,7 @@ static bool read_key_file(struct access *access, enum opener_file file, struct b
                    "file that is refused\" in the manual",
                    name, opener_paths_of_archive(access->config).of[file], (int)why.len,
                    (const char *)why.ptr);
+        access->has_refused_key = true;
         is_read = false;
     }
     secret_release(&text);

@@ -22,11 +22,12 @@ struct access {
     pthread_mutex_t opening; /* guards the opener */
     struct opener *opener;   /* NULL if this process opens files itself */
     /* The keys are read once, before any other thread uses them. */
-    struct archive_key key;   /* the key that encrypts: a copy of the first of `keys` */
-    struct buf keys;          /* struct archive_key: the list that key.next leads into */
-    pthread_mutex_t renewing; /* held during a renewal; taken before the other two locks */
-    pthread_mutex_t lock;     /* guards the next five fields */
-    struct open_part *parts;  /* the files that threads are writing now (directory.c) */
+    struct archive_key key;      /* the key that encrypts: a copy of the first of `keys` */
+    struct buf keys;             /* struct archive_key: the list that key.next leads into */
+    atomic_bool has_refused_key; /* a key file was readable, but its content was refused */
+    pthread_mutex_t renewing;    /* held during a renewal; taken before the other two locks */
+    pthread_mutex_t lock;        /* guards the next five fields */
+    struct open_part *parts;     /* the files that threads are writing now (directory.c) */
     struct credentials credentials;
     struct validity validity;
     char renewal_error[STORAGE_ERROR_SIZE]; /* why the last renewal failed */

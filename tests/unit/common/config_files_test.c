@@ -60,7 +60,7 @@ START_TEST(files_come_from_other_systems)
                                   span_str("# caf\xe9\ndir: /w\n")};
     for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
         ck_assert_int_eq(config_parse(&config, others[i], "f.yaml", &error), ERR_CONFIG);
-        check_error("f.yaml isn't UTF-8: convert it from its encoding, as with `iconv -f UTF-16 -t "
+        check_error("f.yaml isn't UTF-8: see `file --mime-encoding`, and run `iconv -f ENCODING -t "
                     "UTF-8`\n");
         buf_clear(&error, 0);
     }
@@ -186,8 +186,8 @@ START_TEST(the_secret_may_come_from_a_file)
         {"0123456789abcdef", 16, 0620,
          "a file that nobody else may use (chmod 600), got mode 620 of '%s'"},
         {"\n", 1, 0600,
-         "one or two secrets, but '%s' has only comments or empty lines. Give any other secret as "
-         "cluster.secret or cluster.old_secret"},
+         "one or two secrets, but '%s' has only comments or empty lines. If the whole line is the "
+         "secret, don't shorten it, but give it as cluster.secret or cluster.old_secret"},
     };
     for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
         ck_assert_int_eq(config_set(&config, "cluster.secret", "", "-x", &error), ERR_OK);

@@ -68,8 +68,7 @@ def test_check_config_names_what_is_wrong_with_a_file(tmp_path):
         node = Node(tmp_path / "data", 1, config, wait=None)
         done = node.cli("-d", node.dir, "--check-config", check=False)
         assert ARCHIVE_KEY not in done.stdout + done.stderr
-        # A node serves even if its archive fails, so that is only a warning.
-        assert done.returncode == (done.stderr != "" and key != "archive.key_file")
+        assert done.returncode == (done.stderr != "")
         return done.stderr
 
     for key in "cluster.secret_file", "network.password_file", "archive.key_file":
@@ -78,6 +77,14 @@ def test_check_config_names_what_is_wrong_with_a_file(tmp_path):
         assert "several words in line 2" in check(key, f"{COMMENT}\n{ARCHIVE_KEY} # ours\n")
         assert "iconv" in check(key, ARCHIVE_KEY, "utf-16")
     assert "iconv" in check("network.users_file", f"user shop on >{ARCHIVE_KEY}\n", "utf-16")
+    assert "don't shorten it" in check("cluster.secret_file", f"{ARCHIVE_KEY} (ours)\n")
+    # This advice would turn Latin-1 into a secret of Chinese characters.
+    assert "UTF-16" not in check("network.password_file", f"# Schlüssel\n{ARCHIVE_KEY}\n", "latin-1")
+
+
+def test_check_config_only_warns_of_a_key_file_that_is_missing(tmp_path):
+    node = Node(tmp_path / "data", 1, archiving(tmp_path / "vault", key_file=tmp_path / "key"), wait=None)
+    assert "warning: the node would upload nothing" in node.cli("-d", node.dir, "--check-config").stderr
 
 
 @pytest.mark.slow
