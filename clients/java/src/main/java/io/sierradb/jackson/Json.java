@@ -5,6 +5,7 @@ import io.sierradb.Personal;
 import java.math.BigDecimal;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Collectors;
 import tools.jackson.core.JacksonException;
@@ -12,6 +13,7 @@ import tools.jackson.databind.BeanDescription;
 import tools.jackson.databind.DeserializationConfig;
 import tools.jackson.databind.DeserializationContext;
 import tools.jackson.databind.DeserializationFeature;
+import tools.jackson.databind.JacksonModule;
 import tools.jackson.databind.ObjectMapper;
 import tools.jackson.databind.ObjectReader;
 import tools.jackson.databind.SerializationFeature;
@@ -20,6 +22,7 @@ import tools.jackson.databind.cfg.DateTimeFeature;
 import tools.jackson.databind.cfg.EnumFeature;
 import tools.jackson.databind.deser.ValueDeserializerModifier;
 import tools.jackson.databind.deser.std.DelegatingDeserializer;
+import tools.jackson.databind.exc.InvalidFormatException;
 import tools.jackson.databind.exc.UnrecognizedPropertyException;
 import tools.jackson.databind.json.JsonMapper;
 import tools.jackson.databind.module.SimpleModule;
@@ -41,14 +44,19 @@ final class Json {
   private final ObjectMapper mapper;
   private final Map<Class<?>, ObjectReader> exactReaders = new ConcurrentHashMap<>();
 
-  Json(ObjectMapper mapper) {
-    this.mapper = withPersonal(mapper);
+  Json(ObjectMapper mapper, JacksonModule... modules) {
+    this.mapper = withPersonal(mapper, modules);
   }
 
   /** Returns a copy that knows Personal. The given mapper must not, since it may write logs. */
-  private static ObjectMapper withPersonal(ObjectMapper given) {
+  private static ObjectMapper withPersonal(ObjectMapper given, JacksonModule... modules) {
     ObjectMapper copy =
-        given.rebuild().addModules(new PersonalModule(), new IgnoredAnnotations()).build();
+        given
+            .rebuild()
+            .addModules(new PersonalModule(), new IgnoredAnnotations())
+            .addModule(new SimpleModule().setDeserializerModifier(new OlderLocales()))
+            .addModules(modules)
+            .build();
     // The copy of a subclass would lose its overrides.
     return copy.getClass() == given.getClass() ? copy : given;
   }
@@ -111,6 +119,24 @@ final class Json {
             .map(at -> "." + Objects.toString(at.getPropertyName(), "" + at.getIndex()))
             .collect(Collectors.joining()),
         known.getOriginalMessage());
+  }
+
+  /** Describes a failure to read an enum. It quotes neither the value nor a map's key. */
+  static Optional<String> enumProblemOf(RuntimeException thrown) {
+    if (!(thrown instanceof InvalidFormatException wrong
+        && wrong.getTargetType() != null
+        && wrong.getTargetType().isEnum())) {
+      return Optional.empty();
+    }
+    String path =
+        wrong.getPath().stream()
+            .takeWhile(at -> !(at.from() instanceof Map) && at.from() != Personal.class)
+            .map(at -> "." + Objects.toString(at.getPropertyName(), "" + at.getIndex()))
+            .collect(Collectors.joining());
+    return Optional.of(
+        "%s has no constant of %s: add an upcaster or @JsonAlias. A mapper of Jackson 2 stores"
+                .formatted(path, wrong.getTargetType().getSimpleName())
+            + " name(), and Jackson 3 reads toString()");
   }
 
   private ObjectReader exactReaderOf(Class<?> kind) {

@@ -45,6 +45,7 @@ import tools.jackson.databind.ObjectMapper;
 public final class JsonCodec<E> implements Codec<E> {
   private static final byte[] NO_FIELDS = {'{', '}'};
 
+  private final Dialects dialects;
   private final Json json;
   private final boolean readsBack;
   private final Map<Class<?>, Schema<E>> schemas = new HashMap<>();
@@ -53,13 +54,15 @@ public final class JsonCodec<E> implements Codec<E> {
   private final Set<String> ignored = new HashSet<>();
   private final Set<String> warnings = ConcurrentHashMap.newKeySet();
 
-  private JsonCodec(Class<E> sealed, Json json) {
-    this.json = json;
+  private JsonCodec(Class<E> sealed, ObjectMapper mapper) {
+    dialects = new Dialects(mapper);
+    json = dialects.current;
     readsBack = true;
     collect(sealed);
   }
 
   private JsonCodec(JsonCodec<E> other, boolean readsBack) {
+    dialects = other.dialects;
     json = other.json;
     this.readsBack = readsBack;
     schemas.putAll(other.schemas);
@@ -74,12 +77,12 @@ public final class JsonCodec<E> implements Codec<E> {
    */
   public static <E> JsonCodec<E> of(Class<E> sealed) {
     JacksonCheck.run();
-    return new JsonCodec<>(sealed, new Json(Json.defaultMapper()));
+    return new JsonCodec<>(sealed, Json.defaultMapper());
   }
 
   /** Takes the application's mapper, and works on a copy of it. */
   public static <E> JsonCodec<E> of(Class<E> sealed, ObjectMapper mapper) {
-    return new JsonCodec<>(sealed, new Json(mapper));
+    return new JsonCodec<>(sealed, mapper);
   }
 
   /**
@@ -149,7 +152,8 @@ public final class JsonCodec<E> implements Codec<E> {
    * that state, as in "balance 1", and must change with it.
    */
   public <S extends @Nullable Object> Snapshots<S> snapshots(Class<S> state, Object schema) {
-    return new Snapshots<>(schema, 100, this::dump, bytes -> json.read(bytes, state));
+    return new Snapshots<>(
+        schema, 100, this::dump, bytes -> dialects.read(bytes, state, by -> by.read(bytes, state)));
   }
 
   @Override
@@ -209,7 +213,14 @@ public final class JsonCodec<E> implements Codec<E> {
     try {
       return Optional.of(read(payload.type(), schema.kind(), bytes, forms));
     } catch (RuntimeException e) {
-      if (e instanceof Refusal || !Forms.hasReservedName(bytes)) {
+      if (e instanceof Refusal) {
+        throw e;
+      }
+      Optional<String> enumProblem = Json.enumProblemOf(e);
+      if (enumProblem.isPresent()) {
+        throw new Refusal(payload.type() + enumProblem.get());
+      }
+      if (!Forms.hasReservedName(bytes)) {
         throw e;
       }
       throw PersonalJson.refusalOf(payload.type() + json.problemOf(e).path(), "can't be read", e);
@@ -260,8 +271,12 @@ public final class JsonCodec<E> implements Codec<E> {
     return bytes;
   }
 
-  /** Each of the forms must become a Personal, unless the class drops its field. */
   private E read(String type, Class<? extends E> kind, byte[] bytes, int forms) {
+    return dialects.read(bytes, kind, by -> readBy(by, type, kind, bytes, forms));
+  }
+
+  /** Each of the forms must become a Personal, unless the class drops its field. */
+  private E readBy(Json json, String type, Class<? extends E> kind, byte[] bytes, int forms) {
     List<Personal<?>> fields = forms == 0 ? null : new ArrayList<>();
     // This gives null if the JSON has a name that the class doesn't know.
     E known = PersonalJson.collecting(fields, () -> json.readIfKnown(bytes, kind));
@@ -270,7 +285,7 @@ public final class JsonCodec<E> implements Codec<E> {
       PersonalJson.checkTyped(type, json.readPlain(bytes), PersonalJson.review(json, event));
     }
     if (known == null) {
-      Optional<String> renaming = findRenaming(type, bytes, event);
+      Optional<String> renaming = findRenaming(json, type, bytes, event);
       if (renaming.isPresent()) {
         String text = renaming.get() + ": add an upcaster, or @JsonIgnoreProperties";
         throw forms > 0 ? new Refusal(text) : new IllegalStateException(text);
@@ -280,7 +295,7 @@ public final class JsonCodec<E> implements Codec<E> {
   }
 
   /** A reader needn't be able to write its events: a getter may throw for an absent field. */
-  private Optional<String> findRenaming(String type, byte[] bytes, E event) {
+  private Optional<String> findRenaming(Json json, String type, byte[] bytes, E event) {
     try {
       return Renamings.find(type, json.readPlain(bytes), PersonalJson.review(json, event));
     } catch (RuntimeException e) {

@@ -46,7 +46,7 @@ final class Renamings {
    * Tells whether a value is Java's own default. Any other value of an absent field has come from
    * an alias, a getter or a default that the application chose.
    */
-  private static boolean isDefault(Object value) {
+  static boolean isDefault(Object value) {
     return value == null
         || Boolean.FALSE.equals(value)
         || (value instanceof Number number && number.doubleValue() == 0);
