@@ -184,7 +184,9 @@ def libraries(is_soak: bool) -> list[Step]:
 
 def adapter(is_soak: bool) -> list[Step]:
     return [
-        steps.adapter("adapter-node", RELEASE, f"-m 'not alone' {TWO_WORKERS}", ports=200),
+        steps.adapter("adapter-node", RELEASE, f"tests/libraries/conformance -m 'not alone' {TWO_WORKERS}", ports=200),
+        # The framework's tests need empty partitions, so they can't follow those in a worker's store.
+        steps.adapter("adapter-framework", RELEASE, "tests/adapter -m 'not alone'", load=WAITING),
         steps.adapter("adapter-alone", RELEASE, "-m alone", load=Load.ALONE),
         steps.adapter("adapter-cluster", RELEASE, on_three_nodes(is_soak), load=WAITING),
         on(RELEASE, "adapter-newest", CASES, f"tests/adapter/newest {PYTEST}", load=WAITING),

@@ -2,7 +2,8 @@
 
 A program that follows the released guides must keep working. So `tests/upgrade/run --record` packs those pages into the
 release's folder, and the tests run their examples against today's server and libraries. UPGRADE_STEPS makes the changes
-that the changelog asks of users. A released page is left out if today's has the same examples."""
+that the changelog asks of users, and updates the printed version. A released page is left out if today's has the
+same examples."""
 
 import io
 import tarfile
@@ -15,7 +16,7 @@ from upgrade import released
 FILE_NAME = "guides.tar.xz"
 RECORDED = "README.md", "docs/start/*.md", "docs/guides/*.md"
 # Each step is a text in the released examples, and what replaces it.
-UPGRADE_STEPS: list[tuple[str, str]] = []
+UPGRADE_STEPS = [("sierradb 0.7.0, node", "sierradb 0.8.0, node")]
 
 
 class Guide(NamedTuple):
