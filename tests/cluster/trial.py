@@ -158,6 +158,11 @@ class Trial:
         self.wait_progress("after the start")
         return self
 
+    def has_earlier(self, ids):
+        """The store has these events before the load begins. The scenario checks their content itself."""
+        self.lines.append({"op": "earlier", "ids": ids})
+        self.common["earlier"] = ids
+
     def begin_clients(self, mark=""):
         """mark: makes the names of what they send differ from what others have sent."""
         self.clients = [Clients(self, name + mark, **config, **self.common) for name, config in self.load.items()]

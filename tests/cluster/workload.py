@@ -493,9 +493,9 @@ class Reader:
 
 
 def check_content(world, event, where):
-    """An event's bytes follow from its name, but for those that a scenario appends itself."""
+    """An event's bytes follow from its name, but for those that a scenario appends itself or has found."""
     name = event[b"event_name"].decode("utf-8", "replace")
-    if name.startswith("own-"):
+    if name.startswith("own-") or event[b"event_id"].decode() in world.config.get("earlier", ()):
         return
     if event[b"payload"] != payload_of(name) or event[b"metadata"] != b"":
         world.problem("content", f"{where}: event {event[b'event_id']!r} named {name} has other content")

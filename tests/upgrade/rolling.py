@@ -35,7 +35,7 @@ def from_old_store(archive: str, seed: int, build: str, port: int, result: Resul
         for node in trial.cluster.nodes:
             shutil.copytree(os.path.join(old.base, f"n{node.index}"), node.dir)
         by_id = [(words, reply) for words, reply in old.lines("answers") if words[0] == "EGET"]
-        trial.lines.append({"op": "earlier", "ids": [words[1] for words, _ in by_id]})
+        trial.has_earlier([words[1] for words, _ in by_id])
         trial.begin()
         formats = {node.data_format() for node in trial.cluster.nodes}
         result.expect(formats == {old.about["format"]}, f"{released.VERSION} has left the format as it was: {formats}")
