@@ -84,7 +84,7 @@ def test_find(shop: Node) -> None:
     assert lines(shop, "find", json.loads(paid[0])["id"], "--json") == paid
     assert lines(shop, "find", "amount")[0].endswith(' order-9 1 Paid {"amount":12.50}')
     nothing = shop.cli("-d", shop.dir, "find", "order-9", check=False)
-    assert (nothing.returncode, nothing.stdout) == (1, "") and "find --stream 'order-9'" in nothing.stderr
+    assert (nothing.returncode, nothing.stdout) == (1, "") and "find --stream order-9\n" in nothing.stderr
 
 
 @pytest.mark.parametrize(
