@@ -33,7 +33,8 @@ SCENARIOS_OF_FULL = """
 # On three nodes, FULL runs only the libraries' tests that depend on which node gets a request. Tests of faults start
 # clusters of their own, so the steps for one node have them.
 ROUTING = "test_library.py or connections or doubts or neighbours or repeats or test_recorders"
-TWO_WORKERS = "-n 2 --dist loadfile"
+# FULL runs the libraries' tests that kill again and again on three nodes, and SOAK on one node too.
+KILLS_ON_ONE_NODE = "(again_and_again or through_kills) and (-1] or -node)"
 TSAN_PROGRAMS = ["link", "shelf", "senders", "threads_test"]
 
 
@@ -166,6 +167,10 @@ def sanitizers2() -> list[Step]:
                        needs=("build-release", "install-s3"))]
 
 
+def on_one_node(is_soak: bool) -> str:
+    return "-m 'not alone' -n 2 --dist loadfile" + ("" if is_soak else f" -k 'not ({KILLS_ON_ONE_NODE})'")
+
+
 def on_three_nodes(is_soak: bool) -> str:
     chosen = "not _faults and not test_install" + ("" if is_soak else f" and ({ROUTING})")
     return f"--nodes 3 -k '{chosen}'"
@@ -174,7 +179,8 @@ def on_three_nodes(is_soak: bool) -> str:
 def libraries(is_soak: bool) -> list[Step]:
     return [
         *steps.library_builds(RELEASE),
-        steps.library_tests(RELEASE, "libraries-node", f"conformance -m 'not alone' {TWO_WORKERS}", ports=200),
+        steps.library_tests(RELEASE, "libraries-node", f"conformance {on_one_node(is_soak)}", ports=200,
+                            load=Load.WORKERS),
         steps.library_tests(RELEASE, "libraries-alone", "conformance -m alone", load=Load.ALONE),
         steps.library_tests(RELEASE, "libraries-cluster", f"conformance {on_three_nodes(is_soak)}", load=WAITING),
         steps.library_tests(RELEASE, "libraries-together", "tests/libraries --ignore tests/libraries/conformance"),
@@ -184,7 +190,8 @@ def libraries(is_soak: bool) -> list[Step]:
 
 def adapter(is_soak: bool) -> list[Step]:
     return [
-        steps.adapter("adapter-node", RELEASE, f"tests/libraries/conformance -m 'not alone' {TWO_WORKERS}", ports=200),
+        steps.adapter("adapter-node", RELEASE, f"tests/libraries/conformance {on_one_node(is_soak)}", ports=200,
+                      load=Load.WORKERS),
         # The framework's tests need empty partitions, so they can't follow those in a worker's store.
         steps.adapter("adapter-framework", RELEASE, "tests/adapter -m 'not alone'", load=WAITING),
         steps.adapter("adapter-alone", RELEASE, "-m alone", load=Load.ALONE),
