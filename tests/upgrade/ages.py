@@ -21,6 +21,13 @@ def length(node: Node) -> int:
         return int(client.ok("XLEN", STREAM))
 
 
+def segments_of_stream(node: Node) -> int:
+    with node.client() as client:
+        partition = client.ok("ESCAN", STREAM, "-", "+", "COUNT", 1)["events"][0]["partition_id"]
+    segments = node.segments()
+    return len(segments[partition % len(segments)])
+
+
 def run(archive: str, build: str, port: int, result: Result) -> None:
     with tempfile.TemporaryDirectory(prefix="sierradb-ages-") as base:
         with tarfile.open(archive) as file:
@@ -32,7 +39,11 @@ def run(archive: str, build: str, port: int, result: Result) -> None:
             wait_for("status has a note", lambda: "days late" in node.cli("status", "-d", node.dir).stdout)
             stored = length(node)
             result.expect(stored > 0, "the events count their age from the upgrade")
-            clocks.advance(20 * DAY_S)
+            # A log without positions dates a segment by its end, so that must come when it would on a real clock.
+            before = segments_of_stream(node)
+            clocks.advance(6 * DAY_S)
+            wait_for("a further segment", lambda: segments_of_stream(node) > before)
+            clocks.advance(14 * DAY_S)
             result.expect(length(node) == stored, "they are 20 days old")
             node.stop()
             result.expect(*node.verify())
