@@ -27,6 +27,7 @@ from support.timing import DEADLINE_S
 
 ACCOUNTS, OPENING = [f"account-{number}" for number in range(40)], 500
 SECONDS, IN_FLIGHT = 60, 32
+TRANSFERS_MIN = 600  # with these, some account has the 20 events that make a snapshot
 # A program is frozen for longer than the worker's lease, and a node for longer than a socket's timeout.
 PROGRAM_FREEZE_S, NODE_FREEZE_S = 2, 6
 
@@ -79,7 +80,11 @@ def submit(commands, faults):
     """Feeds transfers to the Java program until the faults end, and returns each transfer's answers. A new process gets
     all unanswered ones again."""
     chance, unanswered, answers = random.Random(1), {}, {}
-    while unanswered or not faults.done():
+
+    def goes_on():
+        return not faults.done() or len(answers) < TRANSFERS_MIN
+
+    while unanswered or goes_on():
         answer, *rest = commands.lines.get(timeout=2 * DEADLINE_S).split()
         assert answer != "error", rest
         if answer == "start":
@@ -87,7 +92,7 @@ def submit(commands, faults):
         else:
             unanswered.pop(rest[0], None)
             answers[rest[0]].append(answer)
-        while len(unanswered) < IN_FLIGHT and not faults.done():
+        while len(unanswered) < IN_FLIGHT and goes_on():
             id = str(len(answers))
             answers[id], unanswered[id] = [], f"{id} {' '.join(chance.sample(ACCOUNTS, 2))} {chance.randint(1, 99)}\n"
             commands.tell(unanswered[id] * chance.choice([1, 1, 2]))  # a double click
