@@ -27,6 +27,8 @@ def test_sealed_fields_open_and_a_read_model_goes_on(app, store, sql, tmp_path):
     assert values(app.read(place.stream)) == [ADDRESSES["ann"], None, None, NEW_ADDRESS]
     for statement in json.loads((tmp_path / "tables.json").read_text(encoding="utf-8")):
         sql.query(statement)
+    if sql.kind == "postgresql":  # the test's connection is an administrator's
+        sql.query(f"GRANT ALL ON ALL TABLES IN SCHEMA {sql.user} TO {sql.user}")
     model = Orders(app, sql, store, MODEL, {"key": place.key, "forgets": True})
     assert model.addresses() == [ADDRESSES["ann"], None, ADDRESSES["cy"]]
     instance = model.start()
